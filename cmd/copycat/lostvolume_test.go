@@ -11,6 +11,22 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
+func TestStatusIsHealthyAfterALostVolume(t *testing.T) {
+	long.Only(t)
+	simulateNamed(t, []string{"ann", "bob", "cid"}, func(c console) {
+		c.keepLostNodes()
+		c.healthy()
+		c.Wipe(2)
+		noError(c, c.Start(2))
+		c.on(2).expect(0, "", "wait", "-timeout", "1m")
+		c.expect(0, "", "move-leader", "DIR", "orders", "cid")
+		time.Sleep(time.Minute)
+		for node := range 3 {
+			c.on(node).expect(0, "healthy", "status", "-check")
+		}
+	})
+}
+
 func TestRemoveNodeTakesTheNameOfTheNodeThatIsDown(t *testing.T) {
 	long.Only(t)
 	simulateNamed(t, []string{"ann", "bob", "cid"}, func(c console) {

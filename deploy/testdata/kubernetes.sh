@@ -35,7 +35,8 @@ stop $first
 copycat restore -verify volumes/backups-job/*.backup
 curl -fsS copycat-1:8080/metrics | grep '^copycat_backup_last_success_timestamp_seconds [1-9]'
 
-# The first pod rejoins after the loss of its volume.
+# The first pod takes over from its former self after the loss of its volume, long before ReplaceAfter.
 rm -r volumes/data-copycat-0
 {{pod "copycat.yaml" "copycat-0" "command"}} &
 await has_metric 'copycat_nodes_alive 3' curl -fsS copycat-0:8080/metrics
+await {{pod "copycat.yaml" "copycat-0" "startup"}}

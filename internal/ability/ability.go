@@ -15,6 +15,7 @@ type Directory[Hosted any] interface {
 	DelayedLinks
 	DegradedLinks
 	DownVoters
+	Successors
 	ChangePublisher[Hosted]
 	Rebuilds
 	Timelines
@@ -33,6 +34,9 @@ type DegradedLinks interface{ Degraded() []id.Node }
 type DownVoters interface {
 	DownVoters(in func(dataCenter string) bool) []id.Node
 }
+
+// Successors reports whether a node is down, and a live node that can take its votes runs in its place.
+type Successors interface{ IsSucceeded(id.Node) bool }
 
 // ChangePublisher advertises replicas without being given the whole list.
 type ChangePublisher[Hosted any] interface {

@@ -193,6 +193,20 @@ func (c *Cluster) Wipe(i int) {
 	c.machines[i].disk = c.newDisk()
 }
 
+// Unmount is Wipe for a volume that is only missing. mount crashes the machine again, and gives it its own disk back.
+func (c *Cluster) Unmount(i int) (mount func()) {
+	c.Crash(i)
+	own := c.disk(i)
+	c.Wipe(i)
+	return func() {
+		c.Crash(i)
+		c.Note("mount the former disk of node %d", i)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.machines[i].disk = own
+	}
+}
+
 // crash cannot end goroutines. It takes the network and the disk from them, and shuts the node down unseen.
 func (c *Cluster) crash(i int, note string, power bool, remains func(*memfs.FS) *memfs.FS) {
 	p := c.Process(i)

@@ -50,6 +50,12 @@ func (c *Config) DownVoters(in func(dataCenter string) bool) []id.Node {
 	return nil
 }
 
+// IsSucceeded is that of ability.Successors, if the directory has it.
+func (c *Config) IsSucceeded(node id.Node) bool {
+	directory, ok := c.Directory.(ability.Successors)
+	return ok && directory.IsSucceeded(node)
+}
+
 // Sources orders who may have a snapshot: those in this node's data center
 // first, since the WAN is what a snapshot should cross least, then the nearest, and last
 // those from which nothing came lately.

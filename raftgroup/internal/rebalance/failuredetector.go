@@ -166,7 +166,11 @@ func (b *Rebalancer) detectLost(g *pass, v *planner.View) {
 				g.do(AskHosting{Replica: r, Node: node})
 			}
 			sched.TrackSince(&m.goneSince, !live || m.stopped, g.Now)
-			lost = lost || m.absent || !live && v.Removed[r] || !m.goneSince.IsZero() && g.Now.Sub(m.goneSince) >= g.Config.ReplaceAfter
+			// A successor only ends the wait. If it counted as a removal and then could not take a replica, for
+			// example with a full disk, the group would go on with one voter.
+			notExpected := !live && (v.Removed[r] || g.Config.IsSucceeded(node))
+			overdue := !m.goneSince.IsZero() && g.Now.Sub(m.goneSince) >= g.Config.ReplaceAfter
+			lost = lost || m.absent || notExpected || overdue
 		}
 		long := func(since time.Time) bool { return !since.IsZero() && g.Now.Sub(since) >= SilenceTime }
 		m.unwell = long(m.silentSince) || long(m.since)

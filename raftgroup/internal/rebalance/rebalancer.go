@@ -304,7 +304,7 @@ func (b *Rebalancer) CanRest(v View) bool {
 	g := &pass{View: v}
 	plan := b.view(g)
 	for r, m := range b.shownMissing {
-		if plan.Removed[r] && !m.Lost {
+		if !m.Lost && (plan.Removed[r] || g.Config.IsSucceeded(v.State.Members[r])) {
 			return false // since the last look
 		}
 		// Gossip may have reported the node's failure since the last look. The grace period has not begun then, so no
