@@ -372,11 +372,12 @@ func (q *quietness) onQuiet(g *Replica, from id.Replica, node id.Node, m *groupp
 	case grouppb.Quiet_OFFER, grouppb.Quiet_EARLY_OFFER:
 		g.drainReady() // what was just committed counts
 		g.store.laggards.onQuiescing(g, m.Index)
-		if m.Term == g.rn.term() && g.record.NeverCurrent {
-			currentAt(m.Index).handle(g) // the leader has committed nothing after it
-		}
 		if g.isLeader() || g.lead != uint64(from) || m.Term != g.rn.term() || m.Index != g.lastIndex || !g.isIdle() {
 			return // no answer: the leader asks again
+		}
+		if g.record.NeverCurrent && g.health.MayWrite() {
+			currentAt(m.Index).handle(g) // recording that takes a write, so the replica agrees to the next offer
+			return
 		}
 		early := m.Kind == grouppb.Quiet_EARLY_OFFER
 		if early {
