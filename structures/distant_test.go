@@ -86,3 +86,31 @@ func TestDistantProducerTakesItsTurn(t *testing.T) {
 		})
 	}
 }
+
+// Neither of the busy sites sees the other's puts in flight, so they use the place that each has left free.
+func TestDistantProducerTakesItsTurnBesideTwoBusySites(t *testing.T) {
+	long.Only(t)
+	threeSites(t, func(t *testing.T, c *virtual.Cluster) {
+		c.SetLatency(0, 2, 35*time.Millisecond)
+		ctx, stop := context.WithCancel(t.Context())
+		near := []*queue.Queue[string]{openQueue(t, c.Node(0), queue.WithCapacity(5), queue.WithPlacement(ledByNode0)), openQueue(t, c.Node(1))}
+		far := openQueue(t, c.Node(2))
+		var running sync.WaitGroup
+		defer running.Wait()
+		defer stop()
+		running.Go(func() { _ = near[0].Consume(ctx, 16, func(context.Context, job) error { return nil }) })
+		for i := range 16 {
+			running.Go(func() {
+				for ctx.Err() == nil {
+					_, _ = near[i%2].Put(ctx, "x") // only the distant puts are checked
+				}
+			})
+		}
+		time.Sleep(3 * time.Second)
+		for range 10 {
+			brief, cancel := context.WithTimeout(ctx, 1500*time.Millisecond)
+			rig.Must(far.Put(brief, "far"))(t)
+			cancel()
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"iter"
 	"slices"
 	"time"
 
@@ -31,6 +32,12 @@ type ticket struct {
 	// the ticket then keeps its position, but holds nobody back.
 	proof  uint64
 	proved time.Time // the log time of that sign
+
+	wasVoided  bool // its proof has been zero
+	passedOver bool // another handle has used its share
+	// lostTurn is set when its put is then refused. Busy handles that each leave a share together leave none, because
+	// they do not see each other's commands in flight. So they now leave everything, until this one is served.
+	lostTurn bool
 }
 
 func (l *line) index(session copycat.SessionID) int {
@@ -48,13 +55,13 @@ func (l *line) hasOthers(session copycat.SessionID) bool {
 }
 
 func (l *line) join(c copycat.Commit, bytes int64) {
-	l.joins++
-	t := ticket{c.Session, bytes, l.joins, c.Time}
-	if i := l.index(c.Session); i >= 0 {
-		l.tickets[i] = t
-	} else {
-		l.tickets = append(l.tickets, t)
+	i := l.index(c.Session)
+	if i < 0 {
+		i, l.tickets = len(l.tickets), append(l.tickets, ticket{session: c.Session})
 	}
+	l.joins++
+	t := &l.tickets[i]
+	t.bytes, t.proof, t.proved = bytes, l.joins, c.Time
 }
 
 func (l *line) leave(session copycat.SessionID) {
@@ -63,28 +70,54 @@ func (l *line) leave(session copycat.SessionID) {
 	}
 }
 
-// ahead adds up the shares of the handles whose turn comes before a session's nth call from now, and returns the first.
-func (l *line) ahead(session copycat.SessionID, n int) (owed share, first ticket) {
-	for _, t := range l.tickets {
-		if t.session == session && n == 1 {
-			break
-		}
-		if t.session != session && t.proof != 0 {
-			if owed = owed.plus(share{1, t.bytes}); owed.items == 1 {
-				first = t
+// refused records that a session's put found no capacity.
+func (l *line) refused(c copycat.Commit, bytes int64) {
+	l.join(c, bytes)
+	t := &l.tickets[l.index(c.Session)]
+	t.lostTurn = t.passedOver
+}
+
+// before yields the tickets whose turn comes before a session's nth call from now. It leaves out a value that the others
+// have waited for in vain, as long as it does not fit: the bytes that it lacks may not become free for hours.
+func (l *line) before(session copycat.SessionID, n int, available share) iter.Seq[*ticket] {
+	return func(yield func(*ticket) bool) {
+		for i := range l.tickets {
+			t := &l.tickets[i]
+			if t.session == session && n == 1 {
+				return
 			}
+			isStuck := t.wasVoided && t.bytes > available.bytes
+			if t.session != session && t.proof != 0 && !isStuck && !yield(t) {
+				return
+			}
+		}
+	}
+}
+
+// ahead adds up the shares of those tickets, and returns the first.
+func (l *line) ahead(session copycat.SessionID, n int, available share) (owed share, first ticket) {
+	for t := range l.before(session, n, available) {
+		if owed.items == 0 {
+			first = *t
+		}
+		if owed = owed.plus(share{1, t.bytes}); t.lostTurn {
+			owed.items = max(owed.items, available.items)
 		}
 	}
 	return owed, first
 }
 
-// served records that a session has had its turn, and what it has left. A new ticket stays valid if it is passed
-// over, because the command was probably sent before its handle could see the ticket. A handle that always has a
-// command in flight would otherwise void every ticket.
-func (l *line) served(c copycat.Commit, left share) {
-	owed, first := l.ahead(c.Session, 1)
-	if passedOver := owed.items > 0 && !left.covers(owed); passedOver && c.Time.Sub(first.proved) >= turnPatience {
-		l.tickets[l.index(first.session)].proof = 0
+// served records that a session has had its turn, and has used some of what was available. A new ticket stays valid if
+// it is passed over, because the command was probably sent before its handle could see the ticket. A handle that always
+// has a command in flight would otherwise void every ticket.
+func (l *line) served(c copycat.Commit, used, left share) {
+	available := left.plus(used)
+	if owed, _ := l.ahead(c.Session, 1, available); !left.covers(owed) {
+		for t := range l.before(c.Session, 1, available) {
+			if t.passedOver = true; c.Time.Sub(t.proved) >= turnPatience {
+				t.proof, t.wasVoided = 0, true
+			}
+		}
 	}
 	l.leave(c.Session)
 }

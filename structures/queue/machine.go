@@ -110,7 +110,7 @@ func (m *machine) put(c copycat.Commit, cmd *queuepb.Command, due int64) result 
 	if !m.fits(len(it.value)) {
 		r := result{err: fmt.Errorf("%w: %d of %d items, %d of %d bytes", ErrFull, m.length(), m.limits.Items, m.bytes, m.limits.Bytes)}
 		if cmd.Wait {
-			m.producers.join(c, int64(len(it.value)))
+			m.producers.refused(c, int64(len(it.value)))
 			r.listed = c.Session
 		}
 		return r
@@ -120,7 +120,7 @@ func (m *machine) put(c copycat.Commit, cmd *queuepb.Command, due int64) result 
 	}
 	m.putTimes.note(it.id, c.Time.UnixNano())
 	m.insert(it)
-	m.producers.served(c, m.free())
+	m.producers.served(c, share{1, int64(len(it.value))}, m.free())
 	return result{item: it}
 }
 
@@ -146,7 +146,7 @@ func (m *machine) take(c copycat.Commit, cmd *queuepb.Command, due int64) result
 	it.owner, it.due = owner, due
 	it.attempts++
 	m.insert(it)
-	m.consumers.served(c, m.takable())
+	m.consumers.served(c, share{items: 1}, m.takable())
 	return result{item: it}
 }
 

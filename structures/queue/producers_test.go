@@ -2,6 +2,7 @@ package queue
 
 import (
 	"context"
+	"math"
 	"testing"
 	"time"
 
@@ -15,7 +16,7 @@ func awaitProducers(t *testing.T, count int64, handles ...*Queue[int]) {
 	t.Helper()
 	for _, q := range handles {
 		rig.Is(t, q.handle.Wait(t.Context(), func() bool {
-			waiting, _ := q.machine.producers.ahead(0, 1)
+			waiting, _ := q.machine.producers.ahead(0, 1, share{bytes: math.MaxInt64})
 			return waiting.items == count
 		}), nil)
 	}
@@ -68,6 +69,43 @@ func TestProducerThatHasGivenUpDelaysOthersBriefly(t *testing.T) {
 		awaitProducers(t, 1, q)
 		rig.Equal(t, replace(1), turnPatience) // the handle is silent
 		rig.Equal(t, replace(2), 0)
+	})
+}
+
+func TestSilentProducersDelayOthersOnceTogether(t *testing.T) {
+	rig.Simulate(t, 1, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
+		q := open[int](ctx, t, c.Nodes[0], WithCapacity(1))
+		for range 3 {
+			silent := open[int](ctx, t, c.Nodes[0])
+			silent.producers.close()
+			rig.Must(silent.propose(ctx, queuepb.Command{Op: queuepb.Command_WAIT_TO_PUT}))(t)
+		}
+		awaitProducers(t, 3, q)
+		began := time.Now()
+		for n := range 4 {
+			rig.Must(q.Put(ctx, n))(t)
+			rig.Is(t, take(ctx, t, q, n, 1).Ack(ctx), nil)
+		}
+		rig.Equal(t, time.Since(began).Round(turnPatience/2), turnPatience)
+	})
+}
+
+func TestValueThatCannotFitDelaysSmallerOnesOnce(t *testing.T) {
+	const large = 1_000_000 // seven bytes
+	rig.Simulate(t, 1, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
+		waiting, q := open[int](ctx, t, c.Nodes[0], WithMaxBytes(10)), open[int](ctx, t, c.Nodes[0])
+		rig.Must(q.Put(ctx, large))(t)
+		slow := take(ctx, t, q, large, 1)
+		put := rig.Go(func() (uint64, error) { return waiting.Put(ctx, large) })
+		awaitProducers(t, 1, q)
+		began := time.Now()
+		for n := range 10 {
+			rig.Must(q.Put(ctx, n))(t)
+			rig.Is(t, take(ctx, t, q, n, 1).Ack(ctx), nil)
+		}
+		rig.Equal(t, time.Since(began).Round(turnPatience/2), turnPatience)
+		rig.Is(t, slow.Ack(ctx), nil)
+		rig.Must(put())(t)
 	})
 }
 

@@ -72,7 +72,7 @@ func (t *turns) end() {
 // admits is the gate's condition: whether the handle may have this many calls pending, which need a share together.
 func (t *turns) admits(calls int, needed share) bool {
 	available := t.available()
-	owed, first := t.line.ahead(copycat.SessionID(t.session.Load()), calls)
+	owed, first := t.line.ahead(copycat.SessionID(t.session.Load()), calls, available)
 	ok := available.covers(needed.plus(owed))
 	if !ok && available.covers(needed) {
 		if t.awaited != first {
@@ -123,11 +123,12 @@ func (t *turns) run(ctx context.Context) {
 func (t *turns) next() (op queuepb.Command_Op, listed bool) {
 	session, calling := copycat.SessionID(t.session.Load()), t.callers.Load() > 0
 	listed = t.line.waits(session)
-	owed, _ := t.line.ahead(session, 1)
+	available := t.available()
+	owed, _ := t.line.ahead(session, 1, available)
 	switch {
 	case calling && !listed && t.blocked.Load():
 		op = t.join
-	case !calling && listed && t.available().covers(owed.plus(share{1, t.bytes.Load()})):
+	case !calling && listed && available.covers(owed.plus(share{1, t.bytes.Load()})):
 		op = t.leave
 	}
 	return op, listed

@@ -14,7 +14,7 @@ func awaitLine(t *testing.T, count int, handles ...*Queue[int]) {
 	t.Helper()
 	for _, q := range handles {
 		rig.Is(t, q.handle.Wait(t.Context(), func() bool {
-			waiting, _ := q.machine.consumers.ahead(0, 1)
+			waiting, _ := q.machine.consumers.ahead(0, 1, share{})
 			return waiting.items == int64(count)
 		}), nil)
 	}
@@ -75,22 +75,22 @@ func TestLineRecoversFromATakeOutOfTurn(t *testing.T) {
 	far, near := copycat.Commit{Session: 1}, copycat.Commit{Session: 2}
 	var old, restored line
 	old.join(far, 0)
-	old.served(near, share{})
+	old.served(near, share{items: 1}, share{})
 	rig.Equal(t, old.waits(far.Session), true) // that take was sent before the ticket could be seen
 	near.Time = near.Time.Add(turnPatience)
 	for _, l := range []*line{&old, &restored} {
 		l.join(near, 0)
-		l.served(near, share{})
+		l.served(near, share{items: 1}, share{})
 		l.join(near, 0)
 	}
 	rig.Equal(t, old.waits(far.Session), false)
 	far.Time = near.Time
 	for _, l := range []*line{&old, &restored} {
 		l.join(far, 0)
-		l.served(near, share{})
+		l.served(near, share{items: 1}, share{})
 		l.join(near, 0)
 		l.join(far, 0)
-		ahead, first := l.ahead(near.Session, 1)
+		ahead, first := l.ahead(near.Session, 1, share{})
 		rig.Equal(t, ahead.items, 1)
 		rig.Equal(t, first.session, far.Session)
 	}
