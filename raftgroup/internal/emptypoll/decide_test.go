@@ -78,7 +78,8 @@ func TestDecide(t *testing.T) {
 			"silent for an hour, then down": {log{held, poll}, Facts{Now: later, Others: down}, Wait},
 			"silent for an hour, then gone": {log{held, poll, expiredLater}, Facts{Now: later}, Wait},
 			"answered, then gone":           {log{held, poll, stale, expiredLater}, Facts{Now: later}, Adopt},
-			"silent for an hour, then back": {slices.Concat(log{held}, slices.Repeat(log{poll}, maxPolls), log{pollLater}), Facts{Now: later, Others: newcomer}, Pass},
+			"silent for an hour, then back": {slices.Concat(log{held}, slices.Repeat(log{poll}, maxPolls), log{expiredLater}), Facts{Now: later, Others: newcomer}, Pass},
+			"slow polls for newcomers":      {slices.Concat(log{held}, slices.Repeat(log{poll}, maxPolls-1), log{pollLater}), Facts{Now: later, Others: newcomer}, Adopt},
 			"announced as empty since":      {log{announcedEmpty}, Facts{}, Adopt},
 		},
 		WasEmpty: {

@@ -14,7 +14,7 @@ type Tally struct {
 	answers   map[uint64]answer // by session
 	lastPoll  uint64            // the index of the newest poll
 	polledAt  time.Time
-	polls     int    // in a row, each for subscribers that arrived after the one before
+	polls     int    // since the last snapshot, or the last wait for an absent subscriber
 	passed    bool   // a request was passed on since the last poll or snapshot
 	stateless uint64 // the index of the last snapshot that was empty by everybody's answer
 
@@ -82,9 +82,6 @@ func (t *Tally) OnPass() { t.passed = true }
 
 // OnPoll records a poll at an index.
 func (t *Tally) OnPoll(index uint64, now time.Time) {
-	if now.Sub(t.polledAt) >= answerTime {
-		t.polls = 0 // the last poll has stalled, so this one is no repetition for a new subscriber
-	}
 	t.lastPoll, t.polledAt, t.passed = index, now, false
 	t.polls++
 }
