@@ -13,9 +13,10 @@ import (
 // state lies behind a long log.
 
 const (
-	// SettleTime is how long a group has had no commit when it reclaims, and BusyWait how long a busy one waits.
+	// SettleTime is how long a group has had no commit when it reclaims.
 	SettleTime = time.Second
-	BusyWait   = 10 * time.Second
+	// BusyWait is how long a busy group waits instead.
+	BusyWait = 10 * time.Second
 	// turnTime separates the requests of different nodes, so that one is usually enough.
 	turnTime = 500 * time.Millisecond
 	maxTurns = 4
