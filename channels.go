@@ -175,6 +175,6 @@ func (c *Channels) Err() error { return c.sub.Err() }
 // Unsubscribe refuses further changes, and waits until the earlier ones, including those in the propose channel, are
 // confirmed or reported. Keep the loop running until Commits closes.
 //
-// If ctx ends first, the error is that of ctx. The subscription then ends as at Shutdown, which needs no running loop:
-// Errors reports each pending change, and the copy may lack changes that are committed.
+// If ctx ends first, the error is that of ctx. The subscription goes on for at most three seconds, and then ends as at
+// Shutdown, which needs no running loop: Errors reports each pending change, and the copy may lack committed changes.
 func (c *Channels) Unsubscribe(ctx context.Context) error { return c.handle.Unsubscribe(ctx) }

@@ -49,7 +49,7 @@ func TestChannelsUnsubscribeNeedsNoLoopAfterItsContext(t *testing.T) {
 		rig.Is(t, a.Unsubscribe(forASecond(t)), context.DeadlineExceeded)
 		select {
 		case <-a.Done():
-		case <-time.After(time.Second):
+		case <-time.After(4 * time.Second):
 			t.Fatal("the subscription has not ended")
 		}
 		failed := 0

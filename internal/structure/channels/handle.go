@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
@@ -202,13 +203,17 @@ func (h *Handle) CheckComplete() error {
 	return h.named(fmt.Errorf("%w: %w", errIncomplete, cause))
 }
 
+// unsubscribeLimit is how long a subscription goes on after the context of Unsubscribe has ended. A loop that still runs
+// can settle the pending changes meanwhile. For a loop that has stopped, the subscription would wait forever.
+const unsubscribeLimit = 3 * time.Second
+
 // Unsubscribe implements copycat.Channels.Unsubscribe.
 func (h *Handle) Unsubscribe(ctx context.Context) error {
 	ctx, stop := h.sub.QuorumContext(ctx)
 	defer stop()
 	h.pump.flush(ctx)
 	if err := h.sub.Unsubscribe(ctx); err != nil {
-		h.Abandon(h.sub) // the caller may have stopped its loop, for which the subscription would wait forever
+		time.AfterFunc(unsubscribeLimit, func() { h.Abandon(h.sub) })
 		return err
 	}
 	<-h.closed // nothing waits for the program any more
