@@ -8,7 +8,6 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
-	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/structures/kv"
 	"github.com/copycat-replication/copycat/structures/value"
 )
@@ -21,7 +20,6 @@ func check(t *testing.T, err error) {
 }
 
 func TestBalanceSurvivesAPartitionAndACrash(t *testing.T) {
-	long.Medium(t)
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		m, err := kv.Open[int](t.Context(), c.Node(0), "accounts")
 		check(t, err)
@@ -47,7 +45,6 @@ func TestBalanceSurvivesAPartitionAndACrash(t *testing.T) {
 }
 
 func TestCounterUnderRandomFaults(t *testing.T) {
-	long.Medium(t)
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		var confirmed atomic.Int64
 		c.InjectFaults(1, 2*time.Minute, func(ctx context.Context, node int, cc copycat.CopyCat) {

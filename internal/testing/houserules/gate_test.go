@@ -19,6 +19,9 @@ var gatedName = regexp.MustCompile(`^((V|Level)([3-9]|\d\d+)|MaxLevel|newestVers
 var ungated = map[string]string{
 	"structures/queue.PutOnce":           "the program calls it",
 	"structures/eventlog.changeConsumer": "only for CommitOffset, which the program calls",
+	"structures/queue.versionOf":         "only for PutOnce, which the program calls",
+	"structures/eventlog.consume":        "the program calls Consume",
+	"structures/eventlog.store":          "only for Consume, which the program calls",
 	"structures/kv.round":                "only after raise has passed the gate",
 	"structures/kv.renew":                "only after raise has passed the gate",
 	"structures/internal/shard.Version":  "a chunk holds keys only after replica.upgrade has passed the gate",
