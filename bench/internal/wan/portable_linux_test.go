@@ -46,7 +46,9 @@ func filesAsOn(t *testing.T, system string, packages []string) map[string]string
 			t.Fatal(err)
 		}
 	}
-	other := build.Default
+	this := build.Default
+	this.BuildTags = []string{"system"}
+	other := this
 	other.GOOS = system
 	copies, replace := t.TempDir(), map[string]string{}
 	for _, pkg := range packages {
@@ -55,7 +57,7 @@ func filesAsOn(t *testing.T, system string, packages []string) map[string]string
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		check(err)
 		for _, file := range files {
-			here, err := build.Default.MatchFile(dir, filepath.Base(file))
+			here, err := this.MatchFile(dir, filepath.Base(file))
 			check(err)
 			there, err := other.MatchFile(dir, filepath.Base(file))
 			check(err)
