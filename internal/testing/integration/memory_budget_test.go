@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"runtime"
+	"runtime/metrics"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -34,6 +36,15 @@ func (byteCounter) Capture() (func(io.Writer) error, error) {
 }
 
 func (byteCounter) Restore(io.Reader) error { return nil }
+
+// liveHeap returns the bytes that a garbage collection finds in use. HeapInUse also counts what is allocated while the
+// collector sweeps, which beside running senders on a busy machine is hundreds of megabytes of garbage.
+func liveHeap() int {
+	runtime.GC()
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	return int(live[0].Value.Uint64())
+}
 
 // Senders never pause, each structure has a consumer that never reads, and finally the quorum is lost.
 // The subscriptions' windows alone would admit 1 GiB.
@@ -73,7 +84,7 @@ func TestMemoryBudgetHoldsUnderOverload(t *testing.T) {
 	}
 	peak := 0
 	for sample := time.Tick(100 * time.Millisecond); applied.Load() < total && ctx.Err() == nil; <-sample {
-		peak = max(peak, nodetest.HeapInUse()-before)
+		peak = max(peak, liveHeap()-before)
 	}
 	if err := senders.Wait(); err != nil {
 		t.Fatal(err)
