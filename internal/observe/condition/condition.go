@@ -104,7 +104,7 @@ const CredentialsRemedy = "first correct the keys or certificates, which keep ru
 // OtherClusterRemedy is the remedy on a node whose configured peers belong to another cluster, while its own are missing.
 const OtherClusterRemedy = "if the other cluster replaces this node's, as after a restore, start this node with an empty data directory " +
 	"(on Kubernetes, replace the pod and its volume); otherwise keep the directory, and correct PeersToContact or stop the other cluster's nodes; " +
-	"if its peers' disks are lost and nothing was restored, recover from this directory"
+	"if its peers' disks are lost and nothing was restored, this directory may hold the last copy"
 
 // PromoteRemedy is the remedy for a lost quorum whose majority is in the other of two sites.
 const PromoteRemedy = `start or reconnect the other site; if it is lost, take over here with copycat promote: see "Two sites", docs/operations/two-sites.md`
