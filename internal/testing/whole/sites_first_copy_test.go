@@ -21,7 +21,7 @@ var firstCopySeeds = flag.Uint64("whole.copies", 12, "the number of seeds of Tes
 // A filled map has firstCopyKeys values. Together they need several appends, and the larger sizes cause a snapshot.
 const firstCopyKeys = 40
 
-// connectionLife is how long a connection, and what is queued on it, outlasts a cut.
+// connectionLife is how long a node takes to notice that a connection is dead. Until then it streams appends as usual.
 const connectionLife = 10 * time.Second
 
 // TestPromotionAfterFirstCopies fills maps while the standby site is down, cut off or being replaced, and then copies
@@ -58,6 +58,7 @@ func (s *firstCopyRun) run() {
 		return
 	}
 
+	removedAt := time.Now()
 	bringBack := s.removeStandby(old)
 	for range 1 + s.r.IntN(3) {
 		s.uncopied = append(s.uncopied, s.unique("map"))
@@ -70,6 +71,7 @@ func (s *firstCopyRun) run() {
 	}
 	s.pause(0, virtual.Pick(s.r, time.Second, 40*time.Second)) // the maps may quiesce
 	s.slowLink()
+	s.onlyLags = !s.replaced && time.Since(removedAt) < connectionLife
 	if !bringBack() {
 		return
 	}
@@ -83,9 +85,7 @@ func (s *firstCopyRun) removeStandby(old string) (bringBack func() bool) {
 		liveStep{3, func() { s.lose(s.b) }},
 		liveStep{2, func() {
 			s.cutLink()
-			cutAt := time.Now()
 			bringBack = func() bool {
-				s.onlyLags = time.Since(cutAt) < connectionLife
 				s.heal()
 				return true
 			}

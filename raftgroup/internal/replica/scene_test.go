@@ -37,7 +37,8 @@ type layout struct {
 	tune   func(*hostenv.Config)
 }
 
-func newScene(t *testing.T, l layout) *scene {
+// newEmptyScene has its nodes, and no group yet.
+func newEmptyScene(t *testing.T, l layout) *scene {
 	t.Helper()
 	s := &scene{stage: newStage(t, len(l.sites)), layout: l}
 	t.Cleanup(s.finish)
@@ -49,10 +50,18 @@ func newScene(t *testing.T, l layout) *scene {
 			l.tune(c)
 		}
 	}
-	voters := cmp.Or(l.voters, len(l.sites))
-	members := make(map[id.Replica]id.Node)
 	for _, n := range s.nodes {
 		s.must(n.start())
+	}
+	return s
+}
+
+// foundGroup starts the voters, and returns their number.
+func (s *scene) foundGroup() (voters int) {
+	s.t.Helper()
+	voters = cmp.Or(s.layout.voters, len(s.layout.sites))
+	members := make(map[id.Replica]id.Node)
+	for _, n := range s.nodes {
 		if n.n <= voters {
 			members[id.Replica(n.n)] = n.id
 		}
@@ -60,6 +69,13 @@ func newScene(t *testing.T, l layout) *scene {
 	s.must(s.found(api.Genesis{
 		Group: id.Group{Structure: id.Structure{7}}, Token: api.Token{1}, Members: members, Options: api.Options{Voters: uint32(voters)},
 	}))
+	return voters
+}
+
+func newScene(t *testing.T, l layout) *scene {
+	t.Helper()
+	s := newEmptyScene(t, l)
+	voters := s.foundGroup()
 	for _, n := range s.nodes {
 		if n.n > voters {
 			s.must(n.host.Join(s.genesis.Group.Structure, id.Node{}))

@@ -52,7 +52,16 @@ func (setupProgress) handle(g *Replica) {
 		return
 	}
 	if g.isFirstLeader() && spansWAN(&g.genesis, g.host.Distant) {
-		g.rn.skipProbing(g.state.Conf.GetVoters(), uint64(g.self), g.ledTerm, g.log)
+		g.rn.skipProbing(g.host.reachableVoters(g.state), uint64(g.self), g.ledTerm, g.log)
 	}
 	g.sessions.tickSessions(g)
+}
+
+// reachableVoters leaves out the voters whose nodes are down. Appends for those would wait for a connection, and then
+// tell the new replica an old commit index: see firstCatchUp.
+func (h *Runtime) reachableVoters(st *grouplog.State) []uint64 {
+	return slices.DeleteFunc(slices.Clone(st.Conf.GetVoters()), func(r uint64) bool {
+		node := st.Members[id.Replica(r)]
+		return h.Disconnections.Has(node) || !isLive(node, h.LiveNodes())
+	})
 }

@@ -51,9 +51,11 @@ type firstCatchUp struct {
 	heardAt time.Time
 }
 
+// onAppend leaves the goal unknown after a group's first append, whose commit index is 0. That one may have waited
+// for this node to start.
 func (c *firstCatchUp) onAppend(commit uint64, now time.Time) {
 	if c.goal == 0 || now.Sub(c.heardAt) > maxAppendGap {
-		c.goal = max(commit, 1) // a new group has committed nothing yet
+		c.goal = commit
 	}
 	c.heardAt = now
 }
