@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/copycat-replication/copycat/bench/internal/report"
@@ -12,6 +13,10 @@ func published() []scenario {
 		{
 			name: "headline", cases: headline(), seconds: 3, warmup: 1.5, plot: report.ThroughputPlot,
 			about: "Three nodes, one process each, over loopback TCP; 128 B, synced by a majority. CPU time and peak RSS are summed over the three.",
+		},
+		{
+			name: "few-callers", cases: fewCallers(), seconds: 5, warmup: 1.5,
+			about: "Blocking callers at the leaders, on three nodes with one process each; 128 B, synced by a majority.",
 		},
 		{
 			name: "structures", cases: structures(), seconds: 2, warmup: 1,
@@ -42,9 +47,9 @@ func published() []scenario {
 			about: "Steady writes over links that lose packets, with BBR available. The proposer is at the leader, 100 ms from its nearest follower. A window holds only a few losses, so the p99 varies.",
 		},
 		{
-			name: "groups", seconds: 6, warmup: 3,
-			about: "Many busy structures on three nodes in one process. etcd has one Raft group, and a range of keys for each structure.",
-			cases: manyGroups(etcdUnwatched),
+			name: "groups", seconds: 30, warmup: 3,
+			about: "Many busy structures on three nodes in one process, with one outstanding change each. etcd has one Raft group, and a range of keys for each structure. The window holds several garbage collections.",
+			cases: append([]preset{thousandGroups()}, manyGroups(etcdUnwatched)...),
 		},
 		{
 			name: "memory", seconds: 2, warmup: 0.5, dir: "/dev/shm",
@@ -52,8 +57,8 @@ func published() []scenario {
 			cases: []preset{{name: "1 outstanding, no disk", flags: outstanding(1), entrants: []entrant{ours, plain(hashicorp)}}},
 		},
 		{
-			name: "tail", seconds: 3, warmup: 0.5,
-			about: "One proposal at a time, on three nodes in one process.",
+			name: "tail", seconds: 60, warmup: 0.5,
+			about: "One proposal at a time, on three nodes in one process. From 840 operations a second on, at least fifty samples lie beyond the p99.9.",
 			cases: []preset{{name: "1 outstanding", flags: outstanding(1), entrants: []entrant{ours, etcdUnwatched}}},
 		},
 		{
@@ -118,6 +123,29 @@ func headline() []preset {
 		row("blocking on a follower, 256 callers", outstanding(256, "-blocking", "-proposers", "follower"), best),
 		row("pipelined, 4,096 outstanding", outstanding(4096), best),
 		many,
+	}
+}
+
+// fewCallers are loads with little to batch. Each row enters the fastest of the four peers.
+func fewCallers() []preset {
+	row := func(name string, structures, callers int, peers ...entrant) preset {
+		return preset{
+			name: name, command: "cluster", flags: outstanding(callers, "-blocking", "-structures", strconv.Itoa(structures)),
+			entrants: Setup(peers).withOurs(), onRequest: LocalSetup(structures), structures: structures,
+		}
+	}
+	return []preset{
+		row("1 caller", 1, 1, hashicorpSnapshots),
+		row("16 callers", 1, 16, plain(dragonboat)),
+		row("64 structures with one caller each", 64, 64, etcdUnwatched),
+	}
+}
+
+// thousandGroups has dragonboat beside the best peer, because it also has a Raft group for each structure.
+func thousandGroups() preset {
+	return preset{
+		name: "1000 structures", flags: outstanding(1000, "-structures", "1000"),
+		entrants: []entrant{ours, etcdUnwatched, dragonboatCrowded}, onRequest: LocalSetup(1000), structures: 1000,
 	}
 }
 
