@@ -177,4 +177,5 @@ func (c *Channels) Err() error { return c.sub.Err() }
 //
 // If ctx ends first, the error is that of ctx. The subscription goes on for at most three seconds, and then ends as at
 // Shutdown, which needs no running loop: Errors reports each pending change, and the copy may lack committed changes.
+// Another call within that time waits anew. A later one returns the same error.
 func (c *Channels) Unsubscribe(ctx context.Context) error { return c.handle.Unsubscribe(ctx) }

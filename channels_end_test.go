@@ -58,11 +58,27 @@ func TestChannelsUnsubscribeNeedsNoLoopAfterItsContext(t *testing.T) {
 		}
 		rig.Equal(t, failed, 3)
 		rig.Is(t, a.Err(), copycat.ErrClosed)
+		rig.Is(t, a.Unsubscribe(ctx), context.DeadlineExceeded)
 
 		c.Heal()
 		time.Sleep(5 * time.Second)
 		st, _ := c.Node(0).DataStructureStatus(textID)
 		rig.Equal(t, st.Sessions, 0)
+	})
+}
+
+func TestChannelsUnsubscribeAgainWithMoreTime(t *testing.T) {
+	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		a := runText(ctx, t, c.Node(0))
+		rig.Is(t, a.Propose(ctx, []byte("a")), nil)
+		c.Isolate(0)
+		a.Proposals() <- []byte("b")
+		rig.Is(t, a.Unsubscribe(forASecond(t)), context.DeadlineExceeded)
+		time.AfterFunc(4*time.Second, c.Heal)
+		rig.Is(t, a.Unsubscribe(ctx), nil)
+		rig.Is(t, nextError(ctx, a.Channels), nil)
+		<-a.Done()
+		rig.Equal(t, a.local(), "ab")
 	})
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
-	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
@@ -88,6 +87,7 @@ type Handle struct {
 	errs       *errorQueue
 	closed     chan struct{} // closed after the commit channel
 	logSurplus sync.Once
+	leaving    unsubscribeCalls
 }
 
 func (h *Handle) serveProposals() {
@@ -201,21 +201,4 @@ func (h *Handle) CheckComplete() error {
 		cause = e.Cause
 	}
 	return h.named(fmt.Errorf("%w: %w", errIncomplete, cause))
-}
-
-// unsubscribeLimit is how long a subscription goes on after the context of Unsubscribe has ended. A loop that still runs
-// can settle the pending changes meanwhile. For a loop that has stopped, the subscription would wait forever.
-const unsubscribeLimit = 3 * time.Second
-
-// Unsubscribe implements copycat.Channels.Unsubscribe.
-func (h *Handle) Unsubscribe(ctx context.Context) error {
-	ctx, stop := h.sub.QuorumContext(ctx)
-	defer stop()
-	h.pump.flush(ctx)
-	if err := h.sub.Unsubscribe(ctx); err != nil {
-		time.AfterFunc(unsubscribeLimit, func() { h.Abandon(h.sub) })
-		return err
-	}
-	<-h.closed // nothing waits for the program any more
-	return nil
 }
