@@ -46,12 +46,14 @@ func (h *Host) Copies() (copies []Copy) {
 			Written: st.Clock, Deleted: st.Deleted, Replaying: st.Applied < st.Commit && !st.DiskFull, Leads: st.IsLeader,
 		}
 		// A replica that has applied the entry that added it has all from before. A founding voter has no such entry,
-		// and may have been created long after its group, if its node was down.
+		// and may have been created long after its group, if its node was down. Until it hears of a commit, it
+		// has no more than a voter without a log, and counts as part of a creation in flight.
 		_, isFounder := g.Genesis().Members[st.Replica]
 		_, isLearner := st.Learners[st.Replica]
 		_, isOutgoing := st.Outgoing[st.Replica]
 		isMember := st.Voter || isLearner || isOutgoing
-		c.Partial = neverCurrent[g.LocalID()] && (isFounder || !isMember)
+		hasBegunCopy := isFounder && max(st.Commit, st.Applied) > 0
+		c.Partial = neverCurrent[g.LocalID()] && (hasBegunCopy || !isMember)
 		var err error
 		c.LastIndex, err = h.env.Log.LastIndex(g.LocalID())
 		if err == nil && c.LastIndex > 0 {

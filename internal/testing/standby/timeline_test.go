@@ -269,6 +269,22 @@ func TestCreationsInFlightNeedNoForce(t *testing.T) {
 	}
 }
 
+// The standby's voter has the first append of a structure, and has heard of no commit.
+func TestCreationWithOnlyItsFirstAppendNeedsNoForce(t *testing.T) {
+	for _, lostAfter := range []time.Duration{30 * time.Millisecond, 60 * time.Millisecond} {
+		t.Run(lostAfter.String(), func(t *testing.T) {
+			twoSites(t, 2, func(t *testing.T, s sites) {
+				s.put(s.open(0, "earlier"), "k", 1)
+				s.settle()
+				go func() { _, _ = s.Node(0).AllocateNewDataStructure() }() // its node crashes
+				time.Sleep(lostAfter)
+				s.loseA()
+				s.promote(2, copycat.PromoteOptions{})
+			})
+		})
+	}
+}
+
 func loseSiteAmidCreations(t *testing.T, size int) {
 	twoSites(t, size, func(t *testing.T, s sites) {
 		const creations = 24
