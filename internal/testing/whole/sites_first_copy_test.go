@@ -21,9 +21,6 @@ var firstCopySeeds = flag.Uint64("whole.copies", 12, "the number of seeds of Tes
 // A filled map has firstCopyKeys values. Together they need several appends, and the larger sizes cause a snapshot.
 const firstCopyKeys = 40
 
-// connectionLife is how long a node takes to notice that a connection is dead. Until then it streams appends as usual.
-const connectionLife = 10 * time.Second
-
 // TestPromotionAfterFirstCopies fills maps while the standby site is down, cut off or being replaced, and then copies
 // them over a slow link. The primary site is lost either right after wait has passed on one node of the standby, and
 // then nothing may be missing; or amid the copy, and then Promote must not accept a part of a map without Force.
@@ -42,7 +39,6 @@ func TestPromotionAfterFirstCopies(t *testing.T) {
 type firstCopyRun struct {
 	*sitesRun
 	uncopied []string // the maps of which the standby had no copy when it returned
-	onlyLags bool     // the standby gets each map's appends from the first on, so its copies are late ones like any other
 	replaced bool     // the standby's machines are new
 }
 
@@ -58,7 +54,6 @@ func (s *firstCopyRun) run() {
 		return
 	}
 
-	removedAt := time.Now()
 	bringBack := s.removeStandby(old)
 	for range 1 + s.r.IntN(3) {
 		s.uncopied = append(s.uncopied, s.unique("map"))
@@ -71,7 +66,6 @@ func (s *firstCopyRun) run() {
 	}
 	s.pause(0, virtual.Pick(s.r, time.Second, 40*time.Second)) // the maps may quiesce
 	s.slowLink()
-	s.onlyLags = !s.replaced && time.Since(removedAt) < connectionLife
 	if !bringBack() {
 		return
 	}
@@ -204,7 +198,7 @@ func (s *firstCopyRun) promoteAmidCopy() {
 	for _, name := range s.uncopied {
 		// A map of which nothing has crossed the link is lost like any other write that the standby lacks.
 		found := s.b.history.content(name).must
-		if lost := s.a.history.content(name).must.without(found); len(found) > 0 && len(lost) > 0 && !s.onlyLags {
+		if lost := s.a.history.content(name).must.without(found); len(found) > 0 && len(lost) > 0 {
 			s.violated("a partial first copy needs force", "%q has %d keys, and lacks %d", name, len(found), len(lost))
 		}
 	}
