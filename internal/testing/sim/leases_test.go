@@ -173,6 +173,9 @@ func TestLeaseAfterSuspend(t *testing.T) {
 func TestLeaseOfDeadOwnerEndsDespiteElections(t *testing.T) {
 	for _, ttl := range []time.Duration{8 * time.Second, time.Minute} {
 		runLeases(t, *firstSeed, ttl, func(w *leaseWorld) {
+			// A false refusal can depose a leader before it has repeated the checkpoint. The count then starts
+			// again, which is safe and has no bound. TestLeaseUnderOutagesAndElections has those refusals.
+			w.trueRefusals = true
 			w.restartLeaders(3*time.Second, 4*time.Second)
 			if w.pass(12 * time.Second); w.sessions[0].session.Err() != nil {
 				w.broken("the elections ended a live owner's session")

@@ -303,7 +303,12 @@ func (n *node) hearRefusal(other *node) {
 	}
 	broke := n.s.between(100*time.Microsecond, 200*time.Millisecond)
 	n.s.after(broke, hear(n.host.PeerDown))
-	n.s.after(broke+n.s.between(100*time.Microsecond, 200*time.Millisecond), hear(n.host.PeerRefused))
+	refused := hear(n.host.PeerRefused)
+	n.s.after(broke+n.s.between(100*time.Microsecond, 200*time.Millisecond), func() {
+		if !n.s.trueRefusals || !other.up {
+			refused()
+		}
+	})
 }
 
 // prepare makes the node's first replica of a group, while nothing else happens.

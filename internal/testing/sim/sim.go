@@ -55,19 +55,20 @@ type Sim struct {
 	*loop
 	balanced BalanceMoves // by processes that have ended
 
-	seed  uint64
-	plan  Plan
-	opt   Options
-	net   network
-	sched scheduler
-	town  *town // what a town has beside; nil: this run is none
-	nodes []*node
-	byID  map[id.Node]*node
-	rec   *history.Recorder
-	watch *watch
-	epoch time.Time // when the run began
-	begin time.Time // when the faults began
-	quiet bool      // nobody proposes by himself any more
+	seed         uint64
+	plan         Plan
+	opt          Options
+	net          network
+	sched        scheduler
+	town         *town // what a town has beside; nil: this run is none
+	nodes        []*node
+	byID         map[id.Node]*node
+	rec          *history.Recorder
+	watch        *watch
+	epoch        time.Time // when the run began
+	begin        time.Time // when the faults began
+	quiet        bool      // nobody proposes by himself any more
+	trueRefusals bool      // a node that is up again refuses no connection
 
 	structures []structure
 	numbered   map[id.Group]uint16 // numbers of lives in the history
