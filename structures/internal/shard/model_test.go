@@ -130,14 +130,16 @@ func (w *world) check() {
 	var want, listed []*kvpb.Entry
 	for _, key := range slices.Sorted(maps.Keys(w.entries)) {
 		want = append(want, w.entries[key])
-		owners := 0
+		owners, frozen := 0, false
 		for _, m := range w.machines {
 			if r := m.Get([]byte(key)); r.Code == pb.Code_OK {
 				owners++
 				modelrig.Equal(w.t, r.Entries, want[len(want)-1:])
 			}
+			// After a restore, a shard that was copied late may have frozen the key for a move beyond the settled ones.
+			frozen = frozen || slices.ContainsFunc(m.outbox.entries, func(e *kvpb.Entry) bool { return string(e.Key) == key })
 		}
-		modelrig.Equal(w.t, owners == 1 || owners == 0 && w.machines[shardset.Owner(shardset.Point(key), w.settled)].Outgoing().Frozen(), true)
+		modelrig.Equal(w.t, owners == 1 || owners == 0 && frozen, true)
 	}
 	for after, more := "", true; more; more = after != "" {
 		listing, limit := Listing{Shards: initialShards}, 1+w.IntN(8)
