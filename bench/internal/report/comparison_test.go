@@ -210,6 +210,7 @@ func TestSites(t *testing.T) {
 	if expectText(t, svg, "etcd, site 2", `<rect width="102.5"`); strings.Contains(svg, "open") || strings.Contains(svg, "delayed") {
 		t.Error("a figure without a peer is drawn")
 	}
+	expectText(t, drawn(t, SitesPlot(&Comparison{Cases: []Case{delayed}})), "put, delayed", "CopyCat, site 2")
 }
 
 func TestSpan(t *testing.T) {

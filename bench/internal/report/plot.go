@@ -71,12 +71,14 @@ func ThroughputPlot(c *Comparison) *Plot {
 }
 
 // SitesPlot has a panel for each median that all contenders of a case measured in each data center, on one scale.
-// It leaves out a case without a peer, such as the optional read delay, whose bars would set the scale for the defaults.
+// Beside a case with a peer it leaves out those without, such as the optional read delay, whose bars would set the scale.
 func SitesPlot(c *Comparison) *Plot {
 	p := &Plot{Title: "Latency in each of three data centers (less is better)", Subtitle: "The leader is in the first. " + c.method()}
 	var most float64
+	hasPeer := func(one Case) bool { return len(one.Contenders) > 1 }
+	comparesPeers := slices.ContainsFunc(c.Cases, hasPeer)
 	for _, one := range c.Cases {
-		if len(one.Contenders) < 2 {
+		if comparesPeers && !hasPeer(one) {
 			continue
 		}
 		for _, row := range one.siteRows() {
