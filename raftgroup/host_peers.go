@@ -38,6 +38,7 @@ func (h *Host) PeerUp(node id.Node, incarnation uint64) {
 	h.rt.Watch.Heard(node, incarnation)
 	h.rt.Watch.Contacted(node)
 	h.rt.Refusals.Heard(node)
+	h.rt.Disconnections.Remove(node)
 	h.rt.Restarts.Connected(node, incarnation, h.env.Clock.Now())
 	h.env.ForgetStopping(node)
 	for _, g := range h.registry.replicas() {
@@ -52,6 +53,7 @@ func (h *Host) PeerUp(node id.Node, incarnation uint64) {
 // probed instead of streamed to.
 func (h *Host) PeerDown(node id.Node) {
 	h.rt.Watch.Suspect(node)
+	h.rt.Disconnections.Add(node)
 	groups := h.registry.replicas()
 	peers, votes := pinger{h}.electionPeers(node)
 	for _, g := range groups {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/memnet"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
@@ -94,5 +95,40 @@ func TestStructureThatNobodyHasOpenedNeedsNoForce(t *testing.T) {
 		s.loseA()
 		s.promote(2, copycat.PromoteOptions{})
 		s.put(s.open(2, "unopened"), "k", 1)
+	})
+}
+
+// A standby site that is up gets a new structure's entries from the first on, so its copy lags like any other.
+func TestNewStructureOnASlowLinkNeedsNoForce(t *testing.T) {
+	twoSites(t, 2, func(t *testing.T, s sites) {
+		const keys = 30
+		s.put(s.open(0, "earlier"), "k", 1)
+		s.settle()
+		s.Degrade("a slow link", memnet.Quality{Rate: 1 << 20}, s.across)
+		m, err := kv.Open[[]byte](s.within(time.Minute), s.Node(0), "large")
+		s.ok(err)
+		for key := range keys {
+			_, err := m.Put(s.within(time.Minute), fmt.Sprint(key), incompressible(64<<10))
+			s.ok(err)
+		}
+		time.Sleep(500 * time.Millisecond)
+		s.loseA()
+		if copied := max(s.largeCommits(2), s.largeCommits(3)); copied == 0 || copied >= keys {
+			t.Fatalf("the standby site has %d changes, and should have a part of them", copied)
+		}
+		s.promote(2, copycat.PromoteOptions{})
+	})
+}
+
+// The link takes 25 ms in each direction, and a probe of the standby's voter would take two more crossings.
+func TestFirstWriteOfANewStructureCrossesTheLinkAtOnce(t *testing.T) {
+	twoSites(t, 2, func(t *testing.T, s sites) {
+		s.put(s.open(0, "earlier"), "k", 1)
+		s.settle()
+		s.put(s.open(0, "new"), "k", 1)
+		time.Sleep(30 * time.Millisecond)
+		s.loseA()
+		s.promote(2, copycat.PromoteOptions{})
+		s.expect(2, "new", "k", 1)
 	})
 }

@@ -21,6 +21,9 @@ var firstCopySeeds = flag.Uint64("whole.copies", 12, "the number of seeds of Tes
 // A filled map has firstCopyKeys values. Together they need several appends, and the larger sizes cause a snapshot.
 const firstCopyKeys = 40
 
+// connectionLife is how long a connection outlasts a cut link. Until then, the link is only slow.
+const connectionLife = 10 * time.Second
+
 // TestPromotionAfterFirstCopies fills maps while the standby site is down, cut off or being replaced, and then copies
 // them over a slow link. The primary site is lost either right after wait has passed on one node of the standby, and
 // then nothing may be missing; or amid the copy, and then Promote must not accept a part of a map without Force.
@@ -40,6 +43,7 @@ type firstCopyRun struct {
 	*sitesRun
 	uncopied []string // the maps of which the standby had no copy when it returned
 	replaced bool     // the standby's machines are new
+	onlyLags bool     // the standby stays up and connected, and gets each map's appends from the first on
 }
 
 func (s *firstCopyRun) run() {
@@ -79,7 +83,9 @@ func (s *firstCopyRun) removeStandby(old string) (bringBack func() bool) {
 		liveStep{3, func() { s.lose(s.b) }},
 		liveStep{2, func() {
 			s.cutLink()
+			cutAt := time.Now()
 			bringBack = func() bool {
+				s.onlyLags = time.Since(cutAt) < connectionLife
 				s.heal()
 				return true
 			}
@@ -198,7 +204,7 @@ func (s *firstCopyRun) promoteAmidCopy() {
 	for _, name := range s.uncopied {
 		// A map of which nothing has crossed the link is lost like any other write that the standby lacks.
 		found := s.b.history.content(name).must
-		if lost := s.a.history.content(name).must.without(found); len(found) > 0 && len(lost) > 0 {
+		if lost := s.a.history.content(name).must.without(found); len(found) > 0 && len(lost) > 0 && !s.onlyLags {
 			s.violated("a partial first copy needs force", "%q has %d keys, and lacks %d", name, len(found), len(lost))
 		}
 	}

@@ -34,7 +34,6 @@ type activeState struct {
 	guard           history.Guard
 	reclaim         reclaimer
 	firstCatchUp    firstCatchUp
-	firstVotes      firstVotes
 	failedCampaigns cadence.FailedCampaigns
 	preVotedAt      time.Time // when this replica last sent a pre-vote request
 	tieWonFor       uint64    // the term for which it has ignored a crossed pre-vote

@@ -63,10 +63,13 @@ func (n *raftNode) proposeEmpty(log *slog.Logger) {
 	}
 }
 
-// skipProbing lets the first leader stream entries to some followers at once. Raft would wait a round trip to learn
-// where their logs match its own, and all logs match at index 0.
-func (n *raftNode) skipProbing(followers []uint64, self, term uint64, log *slog.Logger) {
-	for _, r := range followers {
+// skipProbing lets the first leader stream entries at once. Raft would wait a round trip to learn where the
+// followers' logs match its own, and all logs match at index 0.
+func (n *raftNode) skipProbing(voters []uint64, self, term uint64, log *slog.Logger) {
+	for _, r := range voters {
+		if r == self {
+			continue
+		}
 		m := &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), From: new(r), To: new(self), Term: new(term), Index: new(uint64(0))}
 		if err := n.Step(m); err != nil {
 			log.Debug("a follower is probed first", "follower", r, "error", err)

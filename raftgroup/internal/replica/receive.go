@@ -177,8 +177,6 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		if g.earlyCampaign.winsTie(g, m) {
 			return
 		}
-	case raftpb.MsgVoteResp:
-		g.firstVotes.note(m.GetFrom(), g.lastIndex)
 	case raftpb.MsgPreVoteResp:
 		if m.GetReject() {
 			g.tellMembership(id.Replica(m.GetFrom()))

@@ -35,17 +35,6 @@ func (g *Replica) campaignFirst() {
 // The membership is then that of the genesis, although nothing is committed yet.
 func (g *Replica) isFirstLeader() bool { return g.isLeader() && g.lastIndex == 1 }
 
-// firstVotes are the voters that have answered in a group's first election. Only they get appends without a probe.
-// Another voter's node may be down. Appends would wait for it, and then tell it an old commit index: see firstCatchUp.
-type firstVotes []uint64
-
-// note takes an answer to a candidate whose log ends at lastIndex.
-func (v *firstVotes) note(voter, lastIndex uint64) {
-	if lastIndex <= 1 && !slices.Contains(*v, voter) {
-		*v = append(*v, voter)
-	}
-}
-
 // setupProgress is what the subscriptions of a group without a base wait for: a leader, and then each
 // commit. It is zero once the group has a base.
 type setupProgress struct{ lead, applied uint64 }
@@ -63,7 +52,16 @@ func (setupProgress) handle(g *Replica) {
 		return
 	}
 	if g.isFirstLeader() && spansWAN(&g.genesis, g.host.Distant) {
-		g.rn.skipProbing(g.firstVotes, uint64(g.self), g.ledTerm, g.log)
+		g.rn.skipProbing(g.host.reachableVoters(g.state), uint64(g.self), g.ledTerm, g.log)
 	}
 	g.sessions.tickSessions(g)
+}
+
+// reachableVoters leaves out the voters whose nodes are down. Appends for those would wait for a connection, and then
+// tell the new replica an old commit index: see firstCatchUp.
+func (h *Runtime) reachableVoters(st *grouplog.State) []uint64 {
+	return slices.DeleteFunc(slices.Clone(st.Conf.GetVoters()), func(r uint64) bool {
+		node := st.Members[id.Replica(r)]
+		return h.Disconnections.Has(node) || !isLive(node, h.LiveNodes())
+	})
 }

@@ -30,7 +30,17 @@ var farThirdVoter = layout{sites: "aab", tune: func(c *hostenv.Config) {
 // Messages for a node that is down wait for the dial, and arrive if the node starts meanwhile.
 func TestAppendsThatWaitedForANodeDoNotMakeItCurrent(t *testing.T) {
 	t.Parallel()
+	t.Run("gossip knows that it is down", func(t *testing.T) {
+		deliverWaitingAppends(t, func(s *scene) { s.unlisted = 3 })
+	})
+	t.Run("only a dial has failed", func(t *testing.T) {
+		deliverWaitingAppends(t, func(s *scene) { s.node(1).host.PeerDown(s.node(3).id) })
+	})
+}
+
+func deliverWaitingAppends(t *testing.T, noticeOutage func(*scene)) {
 	s := newEmptyScene(t, farThirdVoter)
+	noticeOutage(s)
 	s.holds = []link{{to: 2}, {to: 3}}
 	s.foundGroup()
 	s.subscribe(1) // before the election ends, as a creator does
@@ -40,6 +50,7 @@ func TestAppendsThatWaitedForANodeDoNotMakeItCurrent(t *testing.T) {
 	s.write(1, "late")
 	last := s.replica(1).state.Index
 
+	s.unlisted = 0
 	s.onSend = func(p *parcel) error {
 		p.pinned = p.to == 3 && p.raft.GetType() == raftpb.MsgApp
 		return nil
@@ -65,9 +76,12 @@ func TestAppendsThatWaitedForANodeDoNotMakeItCurrent(t *testing.T) {
 
 func TestFoundingVoterIsCurrentWithoutAnyWrite(t *testing.T) {
 	t.Parallel()
-	s := newEmptyScene(t, farThirdVoter)
-	s.foundGroup()
-	if s.pass(sceneTick); s.replica(3).record.NeverCurrent {
-		t.Error("the far voter still counts as a first copy")
+	for _, unlisted := range []int{0, 3} {
+		s := newEmptyScene(t, farThirdVoter)
+		s.unlisted = unlisted
+		s.foundGroup()
+		if s.pass(sceneTick); s.replica(3).record.NeverCurrent {
+			t.Errorf("with node %d unlisted, the far voter still counts as a first copy", unlisted)
+		}
 	}
 }
