@@ -149,16 +149,24 @@ func (g *Gossip) checkUDP(node id.Node, m member) udpState {
 		return udpFine
 	}
 	pingErr := <-pinged
-	w.mu.Lock()
-	small, large := w.small, w.large
-	w.mu.Unlock()
+	small, large := w.echoes()
+	seemsSilent := !small && !large && pingErr != nil
+	answersTCP := seemsSilent && g.whoIsAt(m.address.String()).node == node
+	small, large = w.echoes() // those of a slow member have arrived meanwhile
 	switch {
 	case small && !large:
 		return udpLargeLost
-	case !large && pingErr != nil && g.whoIsAt(m.address.String()).node == node:
+	case !large && answersTCP:
 		return udpBlocked
 	}
 	return udpFine
+}
+
+// echoes reports which echoes the member that is being checked has returned.
+func (w *udpWatch) echoes() (small, large bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.small, w.large
 }
 
 func (w *udpWatch) sendEcho(to *memberlist.Node, kind byte, size int) {

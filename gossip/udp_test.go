@@ -63,3 +63,22 @@ func TestSilentMemberIsNoUDPFault(t *testing.T) {
 		}
 	})
 }
+
+// A member that is far away or short of CPU answers after the probe's timeout, on both protocols.
+func TestLateAnswersAreNoUDPFault(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t, 2, LAN)
+		w.startAll()
+		w.wire.lag.Store(int64(LAN.memberlist().ProbeTimeout) * 6 / 10)
+		for range 120 {
+			time.Sleep(time.Second)
+			if faults := slices.Concat(w.nodes[0].UDPFaults(), w.nodes[1].UDPFaults()); len(faults) > 0 {
+				t.Fatal(faults)
+			}
+		}
+		if alive := w.nodes[0].Stats().Alive; alive != 2 {
+			t.Errorf("%d nodes are alive", alive)
+		}
+	})
+}

@@ -26,6 +26,8 @@ type wire struct {
 	deaf   string // packets to this address are lost
 	passes int    // unless they have at most so many bytes
 	shut   string // so are attempts to connect to this one
+
+	lag atomic.Int64 // nanoseconds that are added to wireLatency
 }
 
 const (
@@ -36,6 +38,8 @@ const (
 )
 
 func newWire() *wire { return &wire{ends: make(map[string]*wireEnd), sides: make(map[string]int)} }
+
+func (w *wire) latency() time.Duration { return wireLatency + time.Duration(w.lag.Load()) }
 
 // cut puts nodes on sides; nil heals.
 func (w *wire) cut(sides map[string]int) {
@@ -161,7 +165,7 @@ func (e *wireEnd) WriteTo(b []byte, addr string) (time.Time, error) {
 func (e *wireEnd) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	e.sent.Add(uint64(len(b) + udpHeaders))
 	packet := &memberlist.Packet{Buf: slices.Clone(b), From: &net.UDPAddr{IP: e.ip(), Port: e.port}}
-	time.AfterFunc(wireLatency, func() {
+	time.AfterFunc(e.wire.latency(), func() {
 		if to := e.wire.peer(e.addr(), a.Addr); to != nil && !e.wire.isDeaf(a.Addr, len(packet.Buf)) {
 			packet.Timestamp = time.Now()
 			select {
@@ -180,7 +184,7 @@ func (e *wireEnd) DialTimeout(addr string, timeout time.Duration) (net.Conn, err
 var errNoRoute = errors.New("no route")
 
 func (e *wireEnd) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	time.Sleep(2 * wireLatency)
+	time.Sleep(2 * e.wire.latency())
 	to := e.wire.peer(e.addr(), a.Addr)
 	if to == nil || e.wire.isShut(a.Addr) {
 		time.Sleep(timeout) // nobody answers, and nobody says so
