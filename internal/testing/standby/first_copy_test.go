@@ -122,13 +122,19 @@ func TestNewStructureOnASlowLinkNeedsNoForce(t *testing.T) {
 
 // The link takes 25 ms in each direction, and a probe of the standby's voter would take two more crossings.
 func TestFirstWriteOfANewStructureCrossesTheLinkAtOnce(t *testing.T) {
-	twoSites(t, 2, func(t *testing.T, s sites) {
-		s.put(s.open(0, "earlier"), "k", 1)
-		s.settle()
-		s.put(s.open(0, "new"), "k", 1)
-		time.Sleep(30 * time.Millisecond)
-		s.loseA()
-		s.promote(2, copycat.PromoteOptions{})
-		s.expect(2, "new", "k", 1)
-	})
+	for name, restarted := range map[string][]int{"no outage": nil, "after the standby has restarted": {2, 3}} {
+		t.Run(name, func(t *testing.T) {
+			twoSites(t, 2, func(t *testing.T, s sites) {
+				s.put(s.open(0, "earlier"), "k", 1)
+				s.settle()
+				s.restart(restarted...)
+				s.settle()
+				s.put(s.open(0, "new"), "k", 1)
+				time.Sleep(30 * time.Millisecond)
+				s.loseA()
+				s.promote(2, copycat.PromoteOptions{})
+				s.expect(2, "new", "k", 1)
+			})
+		})
+	}
 }
