@@ -20,7 +20,8 @@ func TestReleaseUpgradeWithSkippedSnapshots(t *testing.T) {
 
 func upgradeWithSkippedSnapshots(t *testing.T, old string) {
 	// A burst of 1.25 MiB is worth a snapshot of this state, and only the fifth in a row is worth a shared one.
-	const state, change, burst = 2 << 20, 64 << 10, 20
+	// A snapshot may be requested from 1 MiB on, so only the last change of a burst may pass that.
+	const state, change, burst = 2 << 20, 320 << 10, 4
 	r := New(t, Options{
 		DataCenters: []string{"dc1", "dc2", "dc3", "dc3"}, SnapshotEntries: 100_000, Padding: state, Size: change, Seed: newSeed(),
 	})
