@@ -213,6 +213,10 @@ func TestStateMachines(t *testing.T) {
 		if ls[0].captured+ls[1].captured+ls[2].captured < 4 {
 			t.Error("no snapshot was made")
 		}
+		c.Wait(time.Minute, "a snapshot to restart from", func() bool { // the network may have lost its transfer
+			g, ok := c.Nodes[1].Host.Group(s)
+			return ok && g.Status().Snapshot.Index > 0
+		})
 		c.Nodes[1].Stop()
 		c.Nodes[1].Start()
 		again := newLedger(t).subscribe(c.Nodes[1], s)
