@@ -50,10 +50,13 @@ func TestLeaderAvoidsALossyNodeOfThePreferredDataCenter(t *testing.T) {
 			simulate(t, nil, func(t *testing.T, c *virtual.Cluster) {
 				m, id := put(t, c.Node(1)), copycat.NamedID("map")
 				check(t, c.Node(1).AlterDataStructure(t.Context(), id, copycat.WithPreferredDataCenter("dc1")))
-				leads := func() bool {
-					s, _ := c.Node(preferred).DataStructureStatus(id)
+				isLeader := func(node int) bool {
+					s, _ := c.Node(node).DataStructureStatus(id)
 					return s.Role == "leader"
 				}
+				leads := func() bool { return isLeader(preferred) }
+				// A leader that has only lost its quorum may win the next election.
+				isReplaced := func() bool { return !leads() && (isLeader(1) || isLeader(2)) }
 				write := func(d time.Duration, stop func() bool) bool {
 					for end := time.Now().Add(d); time.Now().Before(end) && !stop(); time.Sleep(500 * time.Millisecond) {
 						_, err := m.Put(t.Context(), "key", 1)
@@ -67,7 +70,7 @@ func TestLeaderAvoidsALossyNodeOfThePreferredDataCenter(t *testing.T) {
 				heal := c.Degrade("the preferred node's traffic", memnet.Quality{Loss: 0.2}, func(from, to int) bool {
 					return from == preferred || inbound && to == preferred
 				})
-				if !write(time.Minute, func() bool { return !leads() }) {
+				if !write(time.Minute, isReplaced) {
 					t.Fatal("the lossy node keeps the lead")
 				}
 				if write(2*time.Minute, leads) {
