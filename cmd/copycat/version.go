@@ -11,7 +11,7 @@ import (
 )
 
 // release is the number of this build. It ends in -dev between two releases.
-const release = "0.9"
+const release = "0.10-dev"
 
 // version prints what the Go toolchain recorded about this build.
 func version(_ context.Context, t *task) error {

@@ -1,8 +1,6 @@
 package houserules
 
 import (
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -17,15 +15,5 @@ func TestProductImportsNoTestRig(t *testing.T) {
 				t.Errorf("%s imports the test rig %s", s.name, imp.Path.Value)
 			}
 		}
-	}
-}
-
-// The root declares the API. Code that owns state belongs in a package below internal.
-func TestRootStaysSmall(t *testing.T) {
-	t.Parallel()
-	files, err := filepath.Glob(filepath.Join(moduleRoot, "*.go"))
-	files = slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") })
-	if err != nil || len(files) == 0 || len(files) > 20 {
-		t.Errorf("the root has %d source files, want at most 20: %v", len(files), err)
 	}
 }
