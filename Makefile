@@ -1,4 +1,4 @@
-.PHONY: test test-long lint bench bench-check generate
+.PHONY: test test-long stress lint bench bench-check generate
 
 # With -trimpath, these commands share their build cache with .ci/run.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
@@ -8,6 +8,10 @@ test:
 
 test-long:
 	.ci/run all
+
+# make stress SINCE=COMMIT [PKG='./wal ./structures/...'] [RUN=REGEXP] [COUNT=200] [TIME=2m] [LIST=1]
+stress:
+	go run ./internal/testing/stress -since '$(SINCE)' -run '$(value RUN)' $(COUNT:%=-count %) $(TIME:%=-time %) $(if $(LIST),-list) $(PKG)
 
 lint:
 	.ci/lint
