@@ -296,7 +296,9 @@ type CopyCat interface {
 	// in progress. The other nodes take the node for crashed, until it is back. One goroutine
 	// may stay for some seconds, which matters to tests that look for leaks: memberlist's last probe.
 	//
-	// It first waits up to five seconds for what the ready-made structures have promised to finish
+	// It first cancels the ready-made structures' loops (Consume, Election.Run and Lease.KeepAlive), and waits up to
+	// two seconds for their handlers, as Leave does.
+	// It waits up to five more seconds for what the ready-made structures have promised to finish
 	// in the background, such as an Ack whose context had ended. It then refuses new calls of [Call], closes the
 	// sharded stores, and waits up to two seconds for those and for running call handlers. Then sessions with a TTL expire,
 	// so that their locks pass on. Shutdown waits up to two seconds for that to commit.

@@ -54,21 +54,28 @@ func (f *farewells) add(ctx context.Context, cancel context.CancelFunc) (_ conte
 	}
 }
 
-// SkipFarewells makes Shutdown end the tasks of UntilShutdown and UntilExit and the running call handlers together
-// with the node, and transfer no leadership, as a crash would.
+// SkipFarewells makes Shutdown end the tasks of UntilShutdown, UntilExit and AddLoop and the running call handlers
+// together with the node, and transfer no leadership, as a crash would.
 func (n *Node) SkipFarewells() {
 	n.farewells.skipped.Store(true)
-	n.farewells.take()
+	n.farewells.abandon()
+	n.loops.abandon()
 }
 
-// take returns the tasks that are running, and admits no more.
-func (f *farewells) take() []*farewell {
+// begin returns the tasks that are running, and admits no more.
+func (f *farewells) begin() []*farewell {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.begun = true
-	tasks := slices.Collect(maps.Keys(f.tasks))
+	return slices.Collect(maps.Keys(f.tasks))
+}
+
+// abandon forgets the tasks that are running, and admits no more.
+func (f *farewells) abandon() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.begun = true
 	clear(f.tasks)
-	return tasks
 }
 
 // reopen admits tasks again.
@@ -78,9 +85,11 @@ func (f *farewells) reopen() {
 	f.begun = false
 }
 
-// finish ends the tasks' contexts, and waits until they are done or the limit has passed.
+// finish ends the tasks' contexts, and waits until they are done or the limit has passed. A concurrent call
+// waits for the same tasks, and a later one does not wait again.
 func (f *farewells) finish(ctx context.Context, limit time.Duration) {
-	tasks := f.take()
+	tasks := f.begin()
+	defer f.abandon()
 	for _, task := range tasks {
 		task.cancel()
 	}

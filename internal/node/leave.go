@@ -53,6 +53,7 @@ func (n *Node) vacate(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
+	n.loops.reopen()
 	g.SetLeaving(false)
 	n.servers.reopen()
 	return fmt.Errorf("leave: %w", err)
@@ -63,6 +64,7 @@ func (n *Node) OnExit(evict func()) { n.evict.Store(&evict) }
 
 // settle precedes the orderly end of the node's sessions.
 func (n *Node) settle(ctx context.Context) {
+	n.loops.finish(ctx, loopLimit)
 	n.promises.keep(ctx)
 	if evict := n.evict.Load(); evict != nil {
 		(*evict)()

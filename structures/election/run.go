@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/lease"
 )
 
@@ -15,19 +16,24 @@ import (
 // If lead returns during its term, Run resigns and returns that result. If ctx has ended, Run waits for lead,
 // resigns, and returns an error that matches ctx's. It also returns the errors of Campaign, as when the handle
 // stops. Without a quorum it waits three seconds for the resignation, which then continues in the background.
+//
+// The node's Shutdown and Leave stop Run as the end of ctx does, but wait only two seconds for lead.
+// The error then matches structures.ErrClosed, or ctx's if that has ended too.
 func (e *Election[T]) Run(ctx context.Context, value T, lead func(context.Context, *Leadership[T]) error) error {
 	if lead == nil {
 		return e.list.Wrap("run", fmt.Errorf("%w: nil function", structures.ErrInvalid))
 	}
-	for {
-		l, err := e.Campaign(ctx, value)
-		if err != nil {
-			return err
+	return e.list.Loop(ctx, "run", func(ctx context.Context) error {
+		for {
+			l, err := e.Campaign(ctx, value)
+			if err != nil {
+				return err
+			}
+			if again, err := l.serve(ctx, lead); !again {
+				return err
+			}
 		}
-		if again, err := l.serve(ctx, lead); !again {
-			return err
-		}
-	}
+	})
 }
 
 // serve calls lead for one term, and resigns also if it panics.
@@ -40,7 +46,7 @@ func (l *Leadership[T]) serve(ctx context.Context, lead func(context.Context, *L
 	work, cancel := l.own.During(ctx)
 	defer cancel()
 	err = lead(work, l)
-	if ended := ctx.Err(); ended != nil {
+	if ended := base.LoopErr(ctx); ended != nil {
 		if !errors.Is(err, ended) {
 			err = errors.Join(err, l.election.list.Wrap("run", ended))
 		}

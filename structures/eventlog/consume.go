@@ -21,6 +21,9 @@ import (
 // Consume stores the offset before it returns, also if the handler panics. Without a quorum it waits three seconds
 // for that. Storing then continues in the background, and the error also matches structures.ErrOutcomeUnknown.
 //
+// The node's Shutdown and Leave stop Consume as the end of ctx does, but wait only two seconds for the handler.
+// The error then matches structures.ErrClosed, or ctx's if that has ended too.
+//
 // Consumers of one name do not exclude each other. To run one at a time, use a lock or an election.
 func (l *Log[T]) Consume(ctx context.Context, name string, handle func(context.Context, Event[T]) error) error {
 	if handle == nil {
@@ -32,7 +35,8 @@ func (l *Log[T]) Consume(ctx context.Context, name string, handle func(context.C
 		}
 		return l.handle.Wrap("consume", err)
 	}
-	return l.handle.Wrap(fmt.Sprintf("consume as %q", name), l.consume(ctx, name, handle))
+	op := fmt.Sprintf("consume as %q", name)
+	return l.handle.Loop(ctx, op, func(ctx context.Context) error { return l.handle.Wrap(op, l.consume(ctx, name, handle)) })
 }
 
 func (l *Log[T]) consume(ctx context.Context, name string, handle func(context.Context, Event[T]) error) (err error) {
@@ -40,11 +44,21 @@ func (l *Log[T]) consume(ctx context.Context, name string, handle func(context.C
 		return err
 	}
 	var from consumer
-	if err := l.handle.Read(ctx, nil, func() { from, _ = l.machine.consumers.Get(consumer{name: name}) }); err != nil {
+	var oldest uint64
+	err = l.handle.Read(ctx, nil, func() {
+		from, _ = l.machine.consumers.Get(consumer{name: name})
+		oldest = l.machine.oldest()
+	})
+	if err != nil {
 		return err
 	}
 	work, p := startProgress(ctx, l.handle, name, from.offset)
-	defer func() { err = withCause(withCause(err, ctx.Err()), p.finish(ctx)) }()
+	defer func() { err = base.WithCause(base.WithCause(err, base.LoopErr(ctx)), p.finish(ctx)) }()
+	if from.offset == Oldest {
+		// Store the start even if no event arrives, so that the next call notices what retention has dropped.
+		// The scan still resolves Oldest itself, because a full log may drop this offset at any moment.
+		p.advance(oldest)
+	}
 
 	var failed error
 	ended := l.scan(work, from.offset, []copycat.ReadLevel{copycat.LocalRead}, true, func(r record) bool {
@@ -60,23 +74,12 @@ func (l *Log[T]) consume(ctx context.Context, name string, handle func(context.C
 		p.advance(r.offset + 1)
 		return true
 	})
-	err = withCause(failed, ended)
-	if interrupted := work.Err() != nil && ctx.Err() == nil; !interrupted {
+	err = base.WithCause(failed, ended)
+	if interrupted := work.Err() != nil && (ctx.Err() == nil || base.Exiting(ctx)); !interrupted {
 		return err
 	}
 	if errors.Is(err, context.Canceled) { // the caller has cancelled nothing
 		return context.Cause(work)
 	}
-	return withCause(err, context.Cause(work))
-}
-
-// withCause returns an error that matches both arguments, either of which may be nil.
-func withCause(err, cause error) error {
-	switch {
-	case cause == nil || errors.Is(err, cause):
-		return err
-	case err == nil:
-		return cause
-	}
-	return fmt.Errorf("%w; %w", err, cause)
+	return base.WithCause(err, context.Cause(work))
 }

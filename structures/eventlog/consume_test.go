@@ -82,6 +82,40 @@ func TestConsumeReportsThatItsFailedFirstEventIsGone(t *testing.T) {
 	})
 }
 
+func TestConsumerOfAnEmptyLogReportsExpiredEvents(t *testing.T) {
+	rig.Simulate(t, 1, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
+		l := rig.Must(Open[int](ctx, c.Nodes[0], "l", WithRetention(Retention{MaxAge: time.Second})))(t)
+		consumeBriefly := func() error {
+			brief, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			return rig.Err(consumeUntil(brief, l, -1))
+		}
+		for range 2 { // a new log, and then one whose events have expired
+			rig.Is(t, consumeBriefly(), context.DeadlineExceeded)
+			missed := rig.Must(l.Append(ctx, 1))(t)
+			time.Sleep(5 * time.Second)
+			truncated, _ := errors.AsType[*TruncatedError](consumeBriefly())
+			rig.Equal(t, truncated, &TruncatedError{Offset: missed, Oldest: missed + 1})
+			rig.Is(t, l.SetOffset(ctx, "c", Oldest), nil)
+		}
+	})
+}
+
+// On a full log, each append drops the offset that the last error has named.
+func TestConsumerResumesAtOldestOnAFullLog(t *testing.T) {
+	rig.Simulate(t, 1, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
+		l := rig.Must(Open[int](ctx, c.Nodes[0], "l", WithRetention(Retention{MaxBytes: 2 * (EventOverhead + 1)})))(t)
+		rig.Is(t, l.SetOffset(ctx, "c", rig.Must(l.Append(ctx, 1, 2))(t)), nil)
+		rig.Must(l.Append(ctx, 3))(t)
+		rig.Is(t, rig.Err(consumeUntil(ctx, l, 3)), ErrTruncated)
+		rig.Is(t, l.SetOffset(ctx, "c", Oldest), nil)
+		rig.Must(l.Append(ctx, 4))(t)
+		values, err := consumeUntil(ctx, l, 4)
+		rig.Is(t, err, errHandler)
+		rig.Equal(t, values, []int{3})
+	})
+}
+
 func TestConsumeStoresSoonAndSeldom(t *testing.T) {
 	rig.Simulate(t, 1, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
 		l := rig.Must(Open[int](ctx, c.Nodes[0], "l"))(t)

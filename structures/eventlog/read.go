@@ -20,6 +20,9 @@ const Oldest uint64 = 0
 var ErrTruncated = errors.New("log is truncated")
 
 // TruncatedError says where a reader can continue. It matches [ErrTruncated].
+//
+// A full log drops an event with each append, so the offset in the field Oldest may be gone before the reader
+// uses it. A reader that retention has overtaken should continue at the constant [Oldest].
 type TruncatedError struct {
 	Offset uint64 // the first event that the reader missed
 	Oldest uint64 // the oldest retained offset after it

@@ -61,7 +61,9 @@ func (r *renewer) keep(ctx context.Context, lease kvstate.Lease) error {
 	if k == nil {
 		return structures.ErrClosed
 	}
-	defer r.leave(k)
+	running, done := r.store.handle.UntilExit(ctx)
+	leave := sync.OnceFunc(func() { r.leave(k); done() })
+	defer leave()
 	for {
 		r.mu.Lock()
 		left := time.Until(k.until)
@@ -73,12 +75,27 @@ func (r *renewer) keep(ctx context.Context, lease kvstate.Lease) error {
 		case <-time.After(left):
 		case <-k.ended:
 			return k.err
-		case <-ctx.Done():
-			return ctx.Err()
+		case <-running.Done():
+			leave()
+			return r.awaitExit(ctx, k)
 		case <-r.store.handle.Done():
 			return r.store.handle.Err()
 		}
 	}
+}
+
+// awaitExit delays the return of keep during Shutdown or Leave, for the reasons of base.Handle.Loop. The lease is
+// being cut back to its TTL, so the delay ends before the lease can.
+func (r *renewer) awaitExit(ctx context.Context, k *kept) error {
+	r.mu.Lock()
+	left := min(time.Until(k.until), k.ttl/2)
+	r.mu.Unlock()
+	select {
+	case <-time.After(left):
+	case <-ctx.Done():
+	case <-r.store.handle.Done():
+	}
+	return cmp.Or(ctx.Err(), structures.ErrClosed)
 }
 
 // grace is the time in which a renewal gets through after an outage. A read delay hides the last renewal and the next one.

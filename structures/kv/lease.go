@@ -99,7 +99,7 @@ func (l *Lease) lookUp(ctx context.Context) (lease kvstate.Lease, err error) {
 //     runs out its TTL, unless you revoke or resume it.
 //   - with [ErrLeaseNotFound] if a renewal finds that the lease has ended.
 //   - with [ErrLeaseUnconfirmed] if no renewal has committed in time. That is before the lease expires.
-//   - with the reason why the handle has stopped.
+//   - with the reason why the handle has stopped. After Close, Shutdown or Leave, the lease also runs out its TTL.
 func (l *Lease) KeepAlive(ctx context.Context) error {
 	ctx, stop := l.store.handle.Guard(ctx)
 	defer stop()

@@ -32,6 +32,9 @@ var errHandlerAborted = errors.New("the handler did not return")
 // releases the others without using an attempt, and returns an error that matches ctx's. Without a quorum it waits
 // three seconds for that, which then continues in the background. Consume also returns when the handle stops, and
 // under copycat.RequireQuorum when a take finds no quorum.
+//
+// The node's Shutdown and Leave stop Consume as the end of ctx does, but wait only two seconds for the handlers.
+// The error then matches structures.ErrClosed, or ctx's if that has ended too.
 func (q *Queue[T]) Consume(ctx context.Context, workers int, handle func(context.Context, *Delivery[T]) error) error {
 	if handle == nil {
 		return q.handle.Wrap("consume", fmt.Errorf("%w: nil function", structures.ErrInvalid))
@@ -40,11 +43,13 @@ func (q *Queue[T]) Consume(ctx context.Context, workers int, handle func(context
 		return q.handle.Wrap("consume", fmt.Errorf("%w: %d workers, must be 1 to %d", structures.ErrInvalid, workers, structures.MaxLeases))
 	}
 	overlap := 2*workers <= structures.MaxLeases // an acknowledgement and a take each count as a lease
-	group, ctx := errgroup.WithContext(ctx)
-	for range workers {
-		group.Go(func() error { return q.work(ctx, handle, overlap) })
-	}
-	return group.Wait()
+	return q.handle.Loop(ctx, "consume", func(ctx context.Context) error {
+		group, ctx := errgroup.WithContext(ctx)
+		for range workers {
+			group.Go(func() error { return q.work(ctx, handle, overlap) })
+		}
+		return group.Wait()
+	})
 }
 
 func (q *Queue[T]) work(ctx context.Context, handle func(context.Context, *Delivery[T]) error, overlap bool) error {

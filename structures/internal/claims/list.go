@@ -189,3 +189,8 @@ func (l *List) Close(ctx context.Context) error { return l.leases.Close(ctx) }
 
 // Wrap adds the structure and the operation to err. It returns nil for nil.
 func (l *List) Wrap(op string, err error) error { return l.handle.Wrap(op, err) }
+
+// Loop is base.Handle.Loop.
+func (l *List) Loop(ctx context.Context, op string, run func(context.Context) error) error {
+	return l.handle.Loop(ctx, op, run)
+}
