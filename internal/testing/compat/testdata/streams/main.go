@@ -47,6 +47,7 @@ func main() {
 	polled.write(ctx, snapshotEntries)
 	// Each of the two empty providers answers a request of its own, and then the poll.
 	await(ctx, "the poll", func() bool { return polled.emptyResults.Load() >= 4 })
+	time.Sleep(time.Second) // no API shows when the answers have committed; a test checks that the fixture has one
 	polled.write(ctx, 3)
 
 	check(json.NewEncoder(os.Stdout).Encode(map[string]contents{
