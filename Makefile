@@ -1,4 +1,4 @@
-.PHONY: test test-long stress lint bench bench-check generate
+.PHONY: test test-long stress lint vulncheck bench bench-check generate
 
 # With -trimpath, these commands share their build cache with .ci/run.
 export GOFLAGS := $(shell go env GOFLAGS) -trimpath
@@ -15,6 +15,12 @@ stress:
 
 lint:
 	.ci/lint
+
+govulncheck := golang.org/x/vuln/cmd/govulncheck@v1.10.0
+
+vulncheck:
+	go run $(govulncheck) ./...
+	go run -C hashiraft $(govulncheck) ./...
 
 bench:
 	go run ./bench

@@ -13,10 +13,10 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  ci:
+  gate:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    # .ci/run installs Debian's packages as root, and its tests create namespaces, mounts and TUN devices.
+    timeout-minutes: 60
+    # The tests create namespaces and mounts.
     container:
       image: golang:1.26-bookworm
       options: --privileged --init
@@ -31,11 +31,11 @@ jobs:
       - name: Let root use the runner's checkout
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - name: Install micromamba
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: |
             /go/pkg/mod
@@ -45,7 +45,7 @@ jobs:
         run: echo "version=$(go env GOVERSION)" >>"$GITHUB_OUTPUT"
       # Each binary is named after all its inputs, so an older cache is safe to restore.
       - name: Cache the releases' binaries
-        uses: actions/cache@v4
+        uses: actions/cache@v5
         with:
           path: ~/.cache/copycat/releases
           key: releases-${{ steps.go.outputs.version }}-${{ hashFiles('internal/testing/released/releases.txt', 'internal/testing/procrig/*.go', 'internal/testing/compat/specimen/*.go') }}

@@ -37,6 +37,9 @@ func TestCIRunsEveryGuarantee(t *testing.T) {
 		if exists(pkg + "/go.mod") {
 			t.Errorf("%s is in another module, which go test ./... omits", pattern)
 		}
+		if covers("bench/...", pkg) {
+			t.Errorf("%s is in bench, which the gate omits", pattern)
+		}
 		if !slices.ContainsFunc(slices.Collect(maps.Keys(testsIn(t, moduleRoot, pkg))), func(name string) bool {
 			matches, err := path.Match(test, name)
 			return err == nil && matches

@@ -22,10 +22,10 @@ type source struct {
 }
 
 // library parses every non-test file of the library: not the examples, the
-// benchmarks and what is generated.
+// benchmarks, the commands and what is generated.
 func library(t *testing.T) []source {
 	t.Helper()
-	all := sources(t, "examples", "bench", "cmd", "pb", "raftgroup/internal/fixture")
+	all := sources(t, "examples", "bench", "cmd", "pb", "raftgroup/internal/fixture", "internal/testing/stress")
 	return slices.DeleteFunc(all, func(s source) bool { return ast.IsGenerated(s.file) })
 }
 

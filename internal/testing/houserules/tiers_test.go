@@ -135,6 +135,23 @@ func TestCILeavesNothingOut(t *testing.T) {
 	}
 }
 
+func TestNightlyRunHasEveryStep(t *testing.T) {
+	t.Parallel()
+	nightly := []string{"race_build", "race"} // race_real does their work
+	for _, job := range regexp.MustCompile(`- steps: (.*)`).FindAllStringSubmatch(readFile(t, ".github/workflows/nightly.yml"), -1) {
+		nightly = append(nightly, strings.Fields(job[1])...)
+	}
+	var steps []string
+	for _, step := range regexp.MustCompile(`(?m)^step_(\w+)\(`).FindAllStringSubmatch(readFile(t, ".ci/run"), -1) {
+		steps = append(steps, step[1])
+	}
+	slices.Sort(nightly)
+	slices.Sort(steps)
+	if !slices.Equal(nightly, steps) {
+		t.Errorf("the nightly workflow covers the steps %v, and .ci/run has %v", nightly, steps)
+	}
+}
+
 // TestCommandsSetTheSystemTag checks the manual, the comments and the scripts. Without the tag, go test finds no test
 // in a system package, and succeeds.
 func TestCommandsSetTheSystemTag(t *testing.T) {

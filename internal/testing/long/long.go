@@ -72,23 +72,38 @@ func Seeds[N ~int | ~int64 | ~uint64](quick, full N) N {
 }
 
 // Third returns a long test's number of random runs: a third of full in CI, rounded up, and otherwise full.
-func Third[N ~int | ~int64 | ~uint64](full N) N {
+func Third[N ~int | ~int64 | ~uint64](full N) N { return InGate((full+2)/3, full) }
+
+// InGate returns gate in CI, and otherwise full.
+func InGate[N ~int | ~int64 | ~uint64](gate, full N) N {
 	if inCI() {
-		return (full + 2) / 3
+		return gate
 	}
 	return full
 }
 
 // Releases returns the releases from first on that a test builds and runs. CI takes only the oldest of all releases
-// and the newest two, so that its time does not grow with each release. Tests of stored data use all of them.
+// and the newest, so that its time does not grow with each release. Tests of stored data use all of them.
 func Releases(first string) (chosen []released.Release) {
-	all := released.Since(first)
-	for i, r := range all {
-		if isOldest, isRecent := r == released.All[0], i >= len(all)-2; isOldest || isRecent || !inCI() {
+	for _, r := range released.Since(first) {
+		if gateBuilds(r.Commit) || !inCI() {
 			chosen = append(chosen, r)
 		}
 	}
 	return chosen
+}
+
+func gateBuilds(commit string) bool {
+	return commit == released.All[0].Commit || commit == released.Last().Commit
+}
+
+// Builds declares that a test compiles another copy of the tree: a commit, or an edited working tree if commit is empty.
+// Each copy costs about a minute, so the test fails in the gate, unless the copy is the oldest or the newest release.
+func Builds(t testing.TB, commit string) {
+	t.Helper()
+	if inCI() && !selected() && !gateBuilds(commit) {
+		t.Fatal("the gate builds only the oldest release and the newest: make this a long test that is neither cited nor in .ci/long-tests")
+	}
 }
 
 // Size returns full if all long tests are enabled, and quick otherwise.

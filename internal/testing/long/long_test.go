@@ -61,7 +61,7 @@ func TestSelection(t *testing.T) {
 func TestShareOfSeedsAndReleases(t *testing.T) {
 	setFlag(t, "long", "false")
 	all := released.All
-	oldest, newest := all[:1], all[len(all)-2:]
+	oldest, newest := all[:1], all[len(all)-1:]
 	for variable, want := range map[string]struct {
 		seeds              [3]int
 		releases, sinceTwo []released.Release
@@ -76,6 +76,35 @@ func TestShareOfSeedsAndReleases(t *testing.T) {
 		}
 		if got, sinceTwo := Releases("0.1"), Releases("0.2"); !slices.Equal(got, want.releases) || !slices.Equal(sinceTwo, want.sinceTwo) {
 			t.Errorf("%s=%s: the releases are %v, and since 0.2 %v", Variable, variable, got, sinceTwo)
+		}
+	}
+}
+
+// fatalRecorder records a call of Fatal.
+type fatalRecorder struct {
+	testing.TB
+	failed bool
+}
+
+func (r *fatalRecorder) Fatal(...any) { r.failed = true }
+
+func TestGateRefusesFurtherBuilds(t *testing.T) {
+	for _, c := range []struct {
+		variable, run, commit string
+		fails                 bool
+	}{
+		{variable: CI, commit: released.Commit("0.1")},
+		{variable: CI, commit: released.Last().Commit},
+		{variable: CI, commit: released.Commit("0.2"), fails: true},
+		{variable: CI, fails: true},
+		{variable: CI, run: "TestGate"},
+		{variable: "1"},
+	} {
+		t.Setenv(Variable, c.variable)
+		setFlag(t, "test.run", c.run)
+		test := &fatalRecorder{TB: t}
+		if Builds(test, c.commit); test.failed != c.fails {
+			t.Errorf("%+v: failed %t", c, test.failed)
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/overlay"
 )
 
@@ -144,6 +145,7 @@ func (v *variant) must(t *testing.T) string {
 	if _, err := exec.LookPath("go"); err != nil {
 		t.Skip("other versions are built with the go command:", err)
 	}
+	long.Builds(t, v.commit)
 	binary, err := v.build()
 	if err != nil {
 		t.Fatal(err)

@@ -1,8 +1,8 @@
 // Command stress repeats the tests that are new or changed since a commit, and prints each test's failure rate.
 //
-//	go run ./internal/testing/stress -since COMMIT [-count 200] [-time 2m] [-run REGEXP] [-list] [FOLDER...]
+//	go run ./internal/testing/stress -since main -time 20s ./wal ./structures/...
 //
-// Run it in the repository's root. A folder may end in "/...". Uncommitted and untracked files count.
+// Run it in the repository's root. Without folders, it covers all. Uncommitted and untracked files count.
 // A test has changed if the text of its own function has. To repeat the callers of a changed helper, or an old test,
 // give -run without -since.
 //

@@ -32,7 +32,7 @@ func TestArchive(t *testing.T) {
 	t.Parallel()
 	count := *archiveSeeds
 	if count == 0 {
-		count = long.Seeds[uint64](2, 16)
+		count = long.Size[uint64](2, 16)
 	}
 	for seed := *firstSeed; seed < *firstSeed+count; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -26,7 +26,7 @@ var liveCount = flag.Uint64("whole.liveness", 0, "the number of seeds of TestLiv
 // Then it loses a minority or the standby site permanently, and restarts the other nodes.
 func TestLiveness(t *testing.T) {
 	long.Medium(t)
-	liveSeeds(t, cmp.Or(*liveCount, long.Seeds[uint64](2, 12)), func(t *testing.T, seed uint64) {
+	liveSeeds(t, cmp.Or(*liveCount, long.Size[uint64](2, 12)), func(t *testing.T, seed uint64) {
 		r := virtual.Rand(seed, "layout")
 		layout := liveLayout{
 			Nodes:        virtual.Pick(r, "abcA", "abcA", "abcB", "aaaA", "abcabA", "aabbA", "aaabA", "aaabA"),

@@ -30,7 +30,7 @@ const (
 // or the primary site. No acknowledged write may vanish, except those that the standby had not confirmed.
 func TestMachines(t *testing.T) {
 	long.Medium(t)
-	liveSeeds(t, cmp.Or(*machinesCount, long.Seeds[uint64](1, 4)), func(t *testing.T, seed uint64) {
+	liveSeeds(t, cmp.Or(*machinesCount, long.Size[uint64](1, 4)), func(t *testing.T, seed uint64) {
 		layout := liveLayout{
 			Nodes:   virtual.Pick(virtual.Rand(seed, "layout"), "aabb", "aaabb", "aaabb", "aabbb"),
 			Profile: copycat.LAN, Latency: 2 * time.Millisecond, ReplaceAfter: 30 * time.Second, AwaitOtherSite: 2 * time.Minute,

@@ -12,7 +12,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("whole.seed", 1, "the first seed")
-	seeds     = flag.Uint64("whole.seeds", long.Third[uint64](32), "the number of seeds")
+	seeds     = flag.Uint64("whole.seeds", long.InGate[uint64](4, 32), "the number of seeds")
 	soak      = flag.Duration("whole.soak", 0, "run further seeds for this long, one at a time")
 	with      = flag.String("whole.with", "", "choices to make in every seed, separated by commas")
 	without   = flag.String("whole.without", "", "choices to make in no seed")

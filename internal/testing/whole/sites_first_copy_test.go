@@ -16,7 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
-var firstCopySeeds = flag.Uint64("whole.copies", 12, "the number of seeds of TestPromotionAfterFirstCopies")
+var firstCopySeeds = flag.Uint64("whole.copies", long.Third[uint64](12), "the number of seeds of TestPromotionAfterFirstCopies")
 
 // A filled map has firstCopyKeys values. Together they need several appends, and the larger sizes cause a snapshot.
 const firstCopyKeys = 40

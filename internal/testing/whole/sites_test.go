@@ -26,7 +26,7 @@ const sitesEvents = 9
 // that leads keeps working. When the sites meet, all nodes must have the history of the last promotion.
 func TestTwoSites(t *testing.T) {
 	long.Medium(t)
-	liveSeeds(t, cmp.Or(*sitesCount, long.Seeds[uint64](2, 12)), func(t *testing.T, seed uint64) {
+	liveSeeds(t, cmp.Or(*sitesCount, long.Size[uint64](2, 12)), func(t *testing.T, seed uint64) {
 		r := virtual.Rand(seed, "layout")
 		layout := liveLayout{
 			// C is a client outside both sites.

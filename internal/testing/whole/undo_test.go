@@ -27,7 +27,7 @@ const undoMap, undoRegister = "orders", "register"
 // the first write to its result, it destroys a node. Every write that was acknowledged and not undone must remain.
 func TestUndo(t *testing.T) {
 	long.Medium(t)
-	liveSeeds(t, cmp.Or(*undoCount, long.Seeds[uint64](1, 4)), func(t *testing.T, seed uint64) {
+	liveSeeds(t, cmp.Or(*undoCount, long.Size[uint64](1, 4)), func(t *testing.T, seed uint64) {
 		r := virtual.Rand(seed, "layout")
 		layout := liveLayout{
 			Nodes:   virtual.Pick(r, "abc", "abc", "aaa", "abcA", "abca"),
