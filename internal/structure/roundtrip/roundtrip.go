@@ -1,7 +1,9 @@
 // Package roundtrip encodes values as JSON, and refuses those that decoding would not bring back.
 //
 // It decodes what it has encoded and compares the two. Fields tagged `json:"-"` are not compared. Neither
-// are types with an UnmarshalJSON or UnmarshalText method, which define their own equivalence.
+// are types with an UnmarshalJSON or UnmarshalText method, which define their own equivalence, except as the keys of a state.
+//
+// It also handles JSON that another version of a type has written: see [Shape.Unknown] and [StateCodec].
 package roundtrip
 
 import (
@@ -31,6 +33,7 @@ const (
 var (
 	errUTF8       = errors.New("JSON replaces invalid UTF-8; use []byte")
 	errLost       = errors.New("JSON does not bring this value back")
+	errKey        = errors.New("JSON brings this key back as a different one; avoid invalid UTF-8, and keep a time in UTC")
 	errUnexported = errors.New("JSON skips unexported fields")
 )
 
@@ -40,11 +43,16 @@ func Marshal[T any](value T, rule Rule) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	return verify(&value, data, rule)
+}
+
+// verify returns data if it decodes to value.
+func verify[T any](value *T, data []byte, rule Rule) ([]byte, error) {
 	var back T
 	if err := json.Unmarshal(data, &back); err != nil {
 		return nil, fmt.Errorf("%v cannot be decoded again: %w", reflect.TypeFor[T](), err)
 	}
-	if d := rule.compare(reflect.ValueOf(&value).Elem(), reflect.ValueOf(&back).Elem()); d != nil {
+	if d := rule.compare(reflect.ValueOf(value).Elem(), reflect.ValueOf(&back).Elem()); d != nil {
 		return nil, fmt.Errorf("(%v)%s: %w", reflect.TypeFor[T](), d.path, d.err)
 	}
 	// This covers what compare does not enter: the encoder escapes U+FFFD only where it replaces a byte.
@@ -185,7 +193,7 @@ func (r Rule) compareMaps(a, b reflect.Value) *difference {
 		if other := b.MapIndex(key); d == nil && other.IsValid() {
 			d = r.compare(value, other)
 		} else if d == nil {
-			d = differs(describe(key.Type()).trusted, errLost)
+			d = differs(r == SameData && describe(key.Type()).trusted, errKey)
 		}
 		if d != nil {
 			return d.under(fmt.Sprintf("[%.64q]", fmt.Sprint(key)))

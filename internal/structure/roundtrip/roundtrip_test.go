@@ -72,7 +72,7 @@ func TestOrdinaryValuesAreKept(t *testing.T) {
 	check(t, map[int64]uint64{math.MinInt64: math.MaxUint64}, kept, "")
 	check(t, [2]float32{0.1, -3e30}, kept, "")
 	check(t, []*box[time.Time]{{time.Now()}, nil}, kept, "")
-	check(t, map[time.Time]net.IP{time.Now(): net.IPv4(10, 0, 0, 1).To4()}, kept, "")
+	check(t, map[time.Time]net.IP{time.Unix(1e9, 0).UTC(): net.IPv4(10, 0, 0, 1).To4()}, kept, "")
 	check(t, box[*big.Int]{new(big.Int).Lsh(big.NewInt(1), 99)}, kept, "")
 	check(t, []json.RawMessage{nil, []byte(`{ "a": "\ufffd" }`)}, kept, "")
 	check(t, box[json.Number]{}, kept, "")
@@ -93,6 +93,7 @@ func TestOrdinaryValuesAreKept(t *testing.T) {
 
 func TestConversionsChangeAState(t *testing.T) {
 	check(t, map[string]any{"n": int64(1 << 53)}, converted, `["n"]: JSON does not keep the type int64`)
+	check(t, map[time.Time]int{time.Now(): 1}, converted, "keep a time in UTC")
 	check(t, box[any]{[]float64{1e16}}, converted, ".V")
 	check(t, box[any]{inner{A: 1}}, converted, ".V")
 	check(t, box[any]{time.Now()}, converted, ".V")
