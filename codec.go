@@ -44,14 +44,6 @@ func (JSONCodec[T]) Decode(data []byte) (T, error) {
 	return value, nil
 }
 
-// stateCodec is the JSONCodec of a TypedMachine's state, where even a conversion would make a restored copy
-// behave differently.
-type stateCodec[S any] struct{ JSONCodec[S] }
-
-func (stateCodec[S]) Encode(state S) ([]byte, error) {
-	return roundtrip.Marshal(state, roundtrip.SameState)
-}
-
 // bytesCodec never returns nil, which is not a valid proposal.
 type bytesCodec struct{}
 

@@ -1,16 +1,10 @@
 package copycat
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"sync"
-
-	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // ErrCodec means that a Codec could not encode or decode a value. It wraps the codec's error.
@@ -24,16 +18,25 @@ var ErrCodec = errors.New("codec failed")
 type TypedMachine[S, C, R any] struct {
 	// Apply makes one change, under the rules of StateMachine.Apply. c.First and c.Position are its own.
 	Apply func(state *S, change C, c Commit) R
-	// Initial returns the state of a new structure. The default is the zero value.
+	// Initial returns the state of a new structure. The default is the zero value. With JSON, a map field that
+	// Initial makes is restored empty from a snapshot that is older than the field. A field tagged `json:"-"` is restored as zero.
 	Initial func() S
 	// StateCodec must keep all of the state. The default is DefaultCodec. A state that JSONCodec would
 	// not bring back exactly, such as one with an int in an `any` or with an unexported field that is not
 	// tagged `json:"-"`, gets no snapshot: Errors reports ErrCodec, and new copies apply the log instead.
 	StateCodec Codec[S]
-	// ChangeCodec is DefaultCodec by default. Every copy skips a change that it cannot decode.
+	// ChangeCodec is DefaultCodec by default. A copy skips a change that it cannot decode: see DiscardUnknown.
 	ChangeCodec Codec[C]
 	// Digest, if set, enables divergence detection. See Digester.
 	Digest func(state *S) []byte
+	// DiscardUnknown lets snapshots erase the data that this version of the program does not know. Set it to remove
+	// a field on purpose.
+	//
+	// Without it, a copy is incomplete once it has skipped a change that it cannot decode, or dropped a JSON field that
+	// has a value. It keeps running, raises ConditionCopyIncomplete, and leaves snapshots to other subscribers. If none
+	// of them can produce one, it does so when the log has reached 512 MiB, a disk is nearly full, a key is rotated or
+	// a replica cannot continue otherwise. Fields are not checked with another codec, or inside a type that has its own JSON methods.
+	DiscardUnknown bool
 }
 
 // Typed is the subscription of a TypedMachine. It is safe for concurrent use.
@@ -47,14 +50,7 @@ func (m TypedMachine[S, C, R]) Subscribe(ctx context.Context, cc CopyCat, id *ID
 	if m.Apply == nil {
 		return nil, fmt.Errorf("structure %s: TypedMachine.Apply: %w", id, ErrNoProvider)
 	}
-	if m.Initial == nil {
-		m.Initial = func() (zero S) { return zero }
-	}
-	m.StateCodec, m.ChangeCodec = cmp.Or(m.StateCodec, DefaultCodec[S]()), cmp.Or(m.ChangeCodec, DefaultCodec[C]())
-	if _, ok := m.StateCodec.(JSONCodec[S]); ok {
-		m.StateCodec = stateCodec[S]{}
-	}
-	machine := &typedCopy[S, C, R]{spec: m, state: m.Initial(), initial: true}
+	machine := newTypedCopy(m)
 	sub, err := SubscribeWith(ctx, cc, id, machine, opts...)
 	if err != nil {
 		return nil, err
@@ -79,21 +75,22 @@ func (t *Typed[S, C, R]) Send(ctx context.Context, change C) error {
 	if err != nil {
 		return err
 	}
-	if _, err := t.machine.decode(data); err != nil { // later there is no caller to tell
-		return err
-	}
 	return t.Subscription.Send(ctx, data)
 }
 
+// encode refuses a change that the program cannot decode, which would make all its copies incomplete.
 func (t *Typed[S, C, R]) encode(change C) ([]byte, error) {
 	data, err := t.machine.spec.ChangeCodec.Encode(change)
 	if err != nil {
 		return nil, fmt.Errorf("%w: encode change: %w", ErrCodec, err)
 	}
 	if data == nil {
-		return []byte{}, nil
+		data = []byte{}
 	}
-	return data, nil
+	if _, isJSON := t.machine.spec.ChangeCodec.(JSONCodec[C]); !isJSON { // JSONCodec.Encode has decoded it already
+		_, err = t.machine.decode(data)
+	}
+	return data, err
 }
 
 // View calls read once the state is as current as level requires. Changes wait meanwhile. read must
@@ -109,119 +106,4 @@ func (t *Typed[S, C, R]) View(ctx context.Context, level ReadLevel, read func(st
 	defer t.machine.mu.RUnlock()
 	read(t.machine.state)
 	return nil
-}
-
-// typedCopy is the StateMachine behind a Typed.
-type typedCopy[S, C, R any] struct {
-	spec TypedMachine[S, C, R]
-
-	mu    sync.RWMutex // guards state against View
-	state S
-
-	initial bool // state is what Initial returned
-}
-
-type typedResult[R any] struct {
-	value R
-	err   error
-}
-
-// typedHeader begins each snapshot. It tells a state that encodes to no bytes from no state at all.
-const typedHeader = "typed/1\n"
-
-// initialMark follows the JSON of an initial state that JSON would alter. It is white space, which builds
-// without this check ignore.
-const initialMark = "\n"
-
-// initialJSON encodes such a state as the structure's base. A copy whose Initial returns the same data uses
-// that, with its exact types. Any other copy decodes the base, so that all start from the creator's data.
-func initialJSON[S any](state S) ([]byte, error) {
-	data, err := json.Marshal(&state)
-	return append(data, initialMark...), err
-}
-
-func (m *typedCopy[S, C, R]) decode(data []byte) (C, error) {
-	change, err := m.spec.ChangeCodec.Decode(data)
-	if err != nil {
-		err = fmt.Errorf("%w: decode change: %w", ErrCodec, err)
-	}
-	return change, err
-}
-
-func (m *typedCopy[S, C, R]) Apply(first uint64, changes [][]byte) []any {
-	return m.ApplyCommit(Commit{First: first}, changes)
-}
-
-func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.initial = false
-	results := make([]any, len(changes))
-	call := c.Position
-	for i, data := range changes {
-		if c.Position = call; i < len(changes)-1 {
-			c.Position = raftgroup.ChangePosition(call, uint32(i+1))
-		}
-		change, err := m.decode(data)
-		r := typedResult[R]{err: err}
-		if err == nil {
-			r.value = m.spec.Apply(&m.state, change, c)
-		}
-		results[i] = r
-		c.First++
-	}
-	return results
-}
-
-func (m *typedCopy[S, C, R]) Capture() (func(io.Writer) error, error) {
-	data, err := m.spec.StateCodec.Encode(m.state)
-	if _, strict := m.spec.StateCodec.(stateCodec[S]); err != nil && strict && m.initial {
-		data, err = initialJSON(m.state)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: encode state: %w", ErrCodec, err)
-	}
-	return func(w io.Writer) error {
-		if _, err := io.WriteString(w, typedHeader); err != nil {
-			return err
-		}
-		_, err := w.Write(data)
-		return err
-	}, nil
-}
-
-func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
-	data, err := io.ReadAll(from)
-	if err != nil {
-		return err
-	}
-	var state S
-	initial := len(data) == 0
-	switch encoded, ok := bytes.CutPrefix(data, []byte(typedHeader)); {
-	case initial:
-		state = m.spec.Initial()
-	case !ok:
-		return fmt.Errorf("%w: the snapshot was not written by a TypedMachine", ErrCodec)
-	default:
-		if state, err = m.spec.StateCodec.Decode(encoded); err != nil {
-			return fmt.Errorf("%w: decode state: %w", ErrCodec, err)
-		}
-		if _, strict := m.spec.StateCodec.(stateCodec[S]); strict && bytes.HasSuffix(encoded, []byte(initialMark)) {
-			own := m.spec.Initial()
-			if same, err := initialJSON(own); err == nil && bytes.Equal(same, encoded) {
-				state, initial = own, true
-			}
-		}
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.state, m.initial = state, initial
-	return nil
-}
-
-func (m *typedCopy[S, C, R]) StateDigest() []byte {
-	if m.spec.Digest == nil {
-		return nil
-	}
-	return m.spec.Digest(&m.state)
 }

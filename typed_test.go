@@ -16,6 +16,7 @@ func TestTypedMachine(t *testing.T) {
 				(*byNumber)[c.First] = value
 				return len(*byNumber)
 			},
+			DiscardUnknown: true,
 		}
 		first, err := machine.Subscribe(c.ctx(), c.node(0), &c.id)
 		c.expect(err, nil)
@@ -41,6 +42,10 @@ func TestTypedMachine(t *testing.T) {
 				t.Errorf("the restored copy has %v", got)
 			}
 		}), nil)
+
+		if commits := c.status(1).Commits; commits != 3 {
+			t.Errorf("%d changes are committed, including those that their proposer cannot decode", commits)
+		}
 
 		_, err = TypedMachine[int, int, int]{}.Subscribe(c.ctx(), c.node(0), &c.id)
 		c.expect(err, ErrNoProvider)

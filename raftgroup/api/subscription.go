@@ -86,4 +86,8 @@ type SubscriptionObstacles struct {
 	Rotation map[id.Structure]error
 	// UnreadErrors lists those that do receive changes, but cannot propose until their error channel is read.
 	UnreadErrors map[id.Structure]error
+	// NoState lists those of Provider whose copy has no state, because Restore keeps failing.
+	NoState map[id.Structure]error
+	// Incomplete lists those that do receive changes, but have dropped data that their program does not know.
+	Incomplete map[id.Structure]error
 }

@@ -91,6 +91,7 @@ const (
 	FrozenReads            = "frozen_reads"
 	KeeperStuck            = "keeper_stuck"
 	ProviderFailed         = "provider_failed"
+	CopyIncomplete         = "copy_incomplete"
 	SlowConsumer           = "slow_consumer"
 	UnreadErrors           = "unread_errors"
 	SnapshotLoop           = "snapshot_loop"

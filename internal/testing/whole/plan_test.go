@@ -39,6 +39,7 @@ var workloads = []workload{
 	{name: "names", begin: namesWorkload},
 	{name: "store", begin: storeWorkload},
 	{name: "archive", begin: archiveWorkload},
+	{name: "deploys", begin: deploysWorkload},
 }
 
 // features change how all workloads run. The operator's features are in operations.

@@ -92,6 +92,10 @@ type Outcome struct {
 	Empty     *grouppb.EmptyAnswer      // the answer that a request carries, or nil
 	Stateless bool                      // the announced snapshot is empty because no subscriber has shown any state
 	Rebuilt   []*raftpb.ConfChangeV2    // how raft gets to the membership of a rebuilt group
+
+	Refusal     *grouppb.SnapshotRefusal // the refusal that a request carries, or nil
+	LastResort  bool                     // even an incomplete copy must produce the requested snapshot
+	Dispensable bool                     // every member can continue without the requested snapshot
 }
 
 // NewState is the state before the first entry. It shares members, which nobody
@@ -270,9 +274,24 @@ func (s *State) applyBase(m *grouppb.Base, o *Outcome) {
 func (s *State) applyRequest(m *grouppb.SnapshotRequest, o *Outcome) {
 	o.Session, o.Required = m.Session, m.Required
 	o.Poll, o.Empty = m.Poll, m.Empty
+	o.Refusal, o.Dispensable, o.LastResort = m.Refusal, m.Dispensable, s.isSearchUnchangedSince(m.LastResortAt)
 	if o.OK = s.IsLive(m.Session) && !s.Deleted; o.OK {
 		s.Request = &SnapshotRequest{Index: o.Index, commits: s.Commits, bytes: s.bytes, Session: m.Session, Attempt: m.Attempt, clock: s.Clock}
 	}
+}
+
+// isSearchUnchangedSince reports whether the request that was pending at an index still is, and no subscriber has
+// arrived. A proposal can be delayed, and a complete copy may have become available meanwhile.
+func (s *State) isSearchUnchangedSince(index uint64) bool {
+	if s.Request == nil || s.Request.Index > index {
+		return false
+	}
+	for session := range s.Sessions.all {
+		if session.ID > index && !session.IsProxy() {
+			return false
+		}
+	}
+	return true
 }
 
 // applyAnnounce notes that a snapshot was made.

@@ -79,6 +79,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 	case grouplog.KindSnapshotRequest:
 		isNew := o.Index > g.rn.startCommit
 		g.store.empties.Requested(g.state, o, g.now)
+		g.store.refusals.Requested(g.state, o, g.now)
 		if g.carryOut(g.snaps.Requested(g.snapshotFacts(), o, isNew)); o.OK && isNew {
 			g.reclaim.onRequest(g, o.Session)
 		}
@@ -115,6 +116,7 @@ func (g *Replica) onAnnounced(o *grouplog.Outcome) {
 				"a program without a copy should pass a nil provider to SubscribeToDataStructureWith", "subscriber_node", node.String())
 		}
 	}
+	g.store.refusals.Announced()
 	g.carryOut(g.snaps.Announced(g.snapshotFacts(), o))
 	g.leader.requests.Announced(g.state, g.now, g.host.SnapshotTimeout)
 }

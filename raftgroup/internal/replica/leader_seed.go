@@ -107,7 +107,7 @@ func (d *leaderDuties) awaitsSeed(g *Replica, node id.Node) bool {
 	if ok {
 		d.admission.seedAskedAt = g.now
 		remote := !g.host.SameDataCenter(g.state.Sessions.Live[producer].Node, g.host.Node)
-		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer, Required: remote})
+		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer, Required: remote, Dispensable: remote})
 	}
 	return ok
 }

@@ -14,7 +14,7 @@ import (
 // requestSnapshot names a producer when a snapshot is due, and the next one when the last has had its time.
 func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 	var turn snapkeeper.Turn
-	patience := snapkeeper.Patience{Timeout: g.host.SnapshotTimeout, Retry: rebalance.ChangeRetry}
+	patience := g.patience()
 	mayPostpone := !d.requests.IsLacked(&g.snaps) && g.host.ReclaimBytes >= 0 // else the reclaimer does not follow the commits
 	switch r := g.state.Request; {
 	case g.state.Deleted:
@@ -28,7 +28,11 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 		}
 		// This node knows how long its own producer was paced. For another node, that is guessed from the last snapshot.
 		patience.Paced = max(time.Duration(g.files.Paced.Load()), g.host.Files.WriteTime(g.snaps.Held().Size))
-		if !d.requests.IsOverdue(g.state, g.now, patience) {
+		if g.store.refusals.IsRefused(g.state) {
+			if at, ok := d.nextRound(g, nodes); !ok || g.now.Before(at) {
+				return
+			}
+		} else if !d.requests.IsOverdue(g.state, g.now, patience) {
 			return
 		}
 		turn = snapkeeper.Turn{Attempt: r.Attempt + 1, Before: r.Session}
@@ -52,16 +56,34 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 	g.carryOut(d.requests.Send(&g.snaps, producer, turn, g.lastIndex, g.now))
 }
 
+func (g *Replica) patience() snapkeeper.Patience {
+	return snapkeeper.Patience{Timeout: g.host.SnapshotTimeout, Retry: rebalance.ChangeRetry}
+}
+
+// nextRound returns when the subscribers are asked again, if all have refused the snapshot.
+func (d *leaderDuties) nextRound(g *Replica, nodes []api.Node) (at time.Time, ok bool) {
+	facts := g.snapshotFacts()
+	if !g.store.refusals.IsRoundOver(facts, d.candidates(g, nodes)) {
+		return at, false
+	}
+	return d.requests.NextRound(facts, g.patience()), true
+}
+
 // maker picks a session that is to make a snapshot, on one of some nodes.
 func (d *leaderDuties) maker(g *Replica, nodes []api.Node, turn snapkeeper.Turn) (uint64, bool) {
-	return snapkeeper.ChooseProducer(g.state, g.host.Node, snapkeeper.Candidates{
+	return snapkeeper.ChooseProducer(g.state, g.host.Node, d.candidates(g, nodes), turn)
+}
+
+func (d *leaderDuties) candidates(g *Replica, nodes []api.Node) snapkeeper.Candidates {
+	return snapkeeper.Candidates{
 		Nodes: nodes, Empties: &g.store.empties,
 		Lag: func(session uint64) (uint64, bool) { return g.sessions.deliveryLag(session, g.state.Index) },
 		IsUnwell: func(n id.Node) bool {
 			r, _ := g.state.ReplicaOn(n)
 			return d.rebalancer.IsUnwell(r) || g.health.GoesOnWithout(g.state, n)
 		},
-	}, turn)
+		IsFull: func(n id.Node) bool { return g.health.GoesOnWithout(g.state, n) },
+	}
 }
 
 // deliveryLag is snapkeeper.Candidates.Lag.

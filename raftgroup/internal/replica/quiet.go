@@ -154,7 +154,11 @@ func (d *leaderDuties) canRest(g *Replica, nodes []api.Node, down downNodes) (un
 	until = sched.Earlier(until, check)
 	if st.Request != nil || d.requests.IsNeeded(st, &g.snaps) {
 		if _, ok := d.maker(g, nodes, snapkeeper.Turn{}); ok {
-			return until, false
+			round, allRefused := d.nextRound(g, nodes)
+			if !allRefused {
+				return until, false
+			}
+			until = sched.Earlier(until, round)
 		}
 	}
 	for r, m := range d.rebalancer.Missing() {

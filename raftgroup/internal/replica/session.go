@@ -44,6 +44,7 @@ type Session struct {
 	baseReady        bool
 	basing           retry.Backoff // of the base
 	answering        retry.Backoff // of an "empty" answer
+	refusing         retry.Backoff // of the refusal of a snapshot
 }
 
 // NewSession creates a subscription that is not attached, and that nothing serves yet.

@@ -20,7 +20,7 @@ func (g *Replica) snapshotFacts() snapkeeper.Facts {
 	return snapkeeper.Facts{
 		Now: g.now, State: g.state, Self: g.self, Node: g.host.Node, Gossip: g.host.Env, Disk: g.onDisk(),
 		Running: g.isRunning(), Failed: g.health.HasFailed(), HasLeader: g.lead != raft.None,
-		DiskFull: g.host.DiskFull.Load(), Shortage: g.health.HasShortage(),
+		DiskFull: g.host.DiskFull.Load(), Shortage: g.health.HasShortage(), Refusals: g.store.refusals,
 	}
 }
 
@@ -95,6 +95,7 @@ func (g *Replica) followSignal(signal snapkeeper.Signal) {
 
 // tickSnapshots repeats what has had no effect yet.
 func (g *Replica) tickSnapshots() {
+	g.followRefusals()
 	if !g.snaps.IsIdle() {
 		g.reviewMade()
 		g.carryOut(g.snaps.Tick(g.snapshotFacts()))

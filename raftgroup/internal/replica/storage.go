@@ -53,6 +53,7 @@ type groupStorage struct {
 	// What holds compactions back, also while the group is quiesced. Owned by the group's step.
 	laggards laggards
 	empties  snapkeeper.Empties
+	refusals snapkeeper.Refusals
 }
 
 func (s *groupStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {

@@ -32,6 +32,7 @@ type Facts struct {
 	HasLeader bool
 	DiskFull  bool // on this node
 	Shortage  bool // the disk of a member is full
+	Refusals  Refusals
 	Gossip    Gossip
 	Disk      Disk
 }
@@ -57,6 +58,8 @@ type Disk interface {
 func (f Facts) HasSpaceForLog(size int64) bool {
 	return !f.Shortage && !f.DiskFull && f.Disk.HasRoom(f.Disk.SpaceForLog(size))
 }
+
+func (f Facts) isDiskShort() bool { return f.DiskFull || !f.Disk.HasRoom(emptyWaitSpace) }
 
 // event collects the actions that follow from one event.
 type event struct {

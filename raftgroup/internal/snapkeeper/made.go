@@ -155,7 +155,7 @@ func (e *event) confirmEmpty(r *Review) bool {
 		LastIndex:  last.Index,
 		Urgent:     e.State.IsRotationPending() || r.ReportsSize,
 		LogBytes:   e.State.StoredBytes() - last.Size,
-		DiskShort:  e.DiskFull || !e.Disk.HasRoom(emptyWaitSpace),
+		DiskShort:  e.isDiskShort(),
 	})
 	switch action {
 	case emptypoll.Adopt, emptypoll.Wait:

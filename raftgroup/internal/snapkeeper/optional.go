@@ -133,7 +133,10 @@ func (k *Keeper) KeepLog(f Facts, index uint64) (uint64, []Action) {
 // requestShared asks for a new snapshot, because an optional one is needed here and nobody has it. The leader would not
 // notice: it may be content to skip that one.
 func (e *event) requestShared() {
-	if e.IsNewestOptional() && e.Running && e.State.Request == nil {
+	if !e.IsNewestOptional() || !e.Running {
+		return
+	}
+	if e.State.Request == nil || e.Refusals.mayRequire(e.State) {
 		e.do(RequestShared)
 	}
 }

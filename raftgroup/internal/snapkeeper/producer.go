@@ -24,15 +24,29 @@ type Candidates struct {
 	Empties  *Empties
 	Lag      func(session uint64) (entries uint64, ok bool) // of a session on this node; see chooseMaker
 	IsUnwell func(id.Node) bool
+	IsFull   func(id.Node) bool // the group continues without the node, whose disk is full
+}
+
+func (c Candidates) withReplica(st *grouplog.State) []api.Node {
+	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n api.Node) bool { _, here := st.ReplicaOn(n.ID); return !here })
+}
+
+// trustedSessions lists the live sessions whose snapshot the group would adopt, oldest first.
+func trustedSessions(st *grouplog.State) []*grouplog.Session {
+	return slices.DeleteFunc(st.Sessions.Sorted(), func(s *grouplog.Session) bool {
+		return s.IsProxy() || st.Digests.IsOutvoted(s.ID) || st.NeedsWitness(s.ID)
+	})
+}
+
+// isRunning reports whether a session's process is among the nodes.
+func isRunning(s *grouplog.Session, nodes []api.Node) bool {
+	return slices.ContainsFunc(nodes, func(n api.Node) bool { return n.ID == s.Node && n.Incarnation == s.Incarnation })
 }
 
 // ChooseProducer picks a session that is to make a snapshot. It needs a replica on its node: otherwise its subscription
 // may be waiting for one, or have ended. The first attempt prefers sessions that have never answered "empty".
 func ChooseProducer(st *grouplog.State, self id.Node, c Candidates, turn Turn) (uint64, bool) {
-	nodes := slices.DeleteFunc(slices.Clone(c.Nodes), func(n api.Node) bool { _, here := st.ReplicaOn(n.ID); return !here })
-	trusted := slices.DeleteFunc(st.Sessions.Sorted(), func(s *grouplog.Session) bool {
-		return s.IsProxy() || st.Digests.IsOutvoted(s.ID) || st.NeedsWitness(s.ID)
-	})
+	nodes, trusted := c.withReplica(st), trustedSessions(st)
 	if turn.Attempt == 0 && c.Empties.tally != nil {
 		withState := slices.DeleteFunc(slices.Clone(trusted), func(s *grouplog.Session) bool { return c.Empties.tally.WasEmpty(s.ID) })
 		if session, ok := chooseMaker(withState, nodes, self, turn, c.Lag, c.IsUnwell); ok {
@@ -58,7 +72,7 @@ func chooseMaker(sessions []*grouplog.Session, nodes []api.Node, self id.Node, t
 	}
 	var live, spare []candidate
 	for _, s := range sessions {
-		if !slices.ContainsFunc(nodes, func(n api.Node) bool { return n.ID == s.Node && n.Incarnation == s.Incarnation }) {
+		if !isRunning(s, nodes) {
 			continue
 		}
 		c := candidate{session: s.ID, node: s.Node, rank: 1}

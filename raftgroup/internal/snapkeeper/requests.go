@@ -10,9 +10,13 @@ import (
 // maxBackoff bounds the doubling of a producer's time.
 const maxBackoff = 5
 
+// maxRoundBackoff keeps the doubling of the pause between rounds from overflowing.
+const maxRoundBackoff = 16
+
 // Requests is a leader's record of the snapshots that it has requested. The zero value has none.
 type Requests struct {
 	wanted     bool // a snapshot is needed, although none is due
+	essential  bool // a member cannot continue without it
 	sentAt     time.Time
 	sentBehind uint64 // the end of the log then
 
@@ -27,10 +31,13 @@ type Requests struct {
 // failed would never be passed over while the leadership keeps moving.
 func (r *Requests) Next() Requests { return Requests{pending: r.pending, since: r.since} }
 
-// Want has a snapshot requested, although none is due.
-func (r *Requests) Want() { r.wanted = true }
+// Want has a snapshot requested, although none is due, because a member cannot continue without it.
+func (r *Requests) Want() { r.wanted, r.essential = true, true }
 
-// IsWanted reports whether Want was called since the last request.
+// Suggest is Want for a snapshot that no incomplete copy must produce.
+func (r *Requests) Suggest() { r.wanted = true }
+
+// IsWanted reports whether Want or Suggest was called since the last request.
 func (r *Requests) IsWanted() bool { return r.wanted }
 
 // Failed says that the snapshot for the request at an index will not come.
@@ -80,6 +87,19 @@ func (r *Requests) IsOverdue(st *grouplog.State, now time.Time, p Patience) bool
 	return !st.IsLive(st.Request.Session) || now.Sub(r.since) >= limit
 }
 
+// NextRound returns when the subscribers are asked again, after all have refused. It needs Refusals.IsRoundOver.
+func (r *Requests) NextRound(f Facts, p Patience) time.Time {
+	round := f.Refusals.search.round
+	if r.essential && !round.required {
+		return f.Now
+	}
+	longest := p.Timeout << maxBackoff
+	if r.failed >= round.first {
+		longest = p.Retry << maxBackoff // a disk has failed, as in IsOverdue
+	}
+	return round.began.Add(min(p.Retry<<min(round.attempt, maxRoundBackoff), longest))
+}
+
 // MaySend reports whether the last request is old enough, and applied. The followers commit a request without this
 // leader's disk, and each one costs a snapshot.
 func (r *Requests) MaySend(st *grouplog.State, lastIndex uint64, now time.Time, p Patience) bool {
@@ -90,7 +110,9 @@ func (r *Requests) MaySend(st *grouplog.State, lastIndex uint64, now time.Time, 
 // Send returns the request to a producer.
 func (r *Requests) Send(k *Keeper, producer uint64, turn Turn, lastIndex uint64, now time.Time) []Action {
 	request := &grouppb.SnapshotRequest{Session: producer, Attempt: turn.Attempt, Required: r.IsLacked(k)}
-	r.sentAt, r.sentBehind, r.wanted = now, lastIndex, false
+	request.Dispensable = request.Required && !r.essential
+	r.sentAt, r.sentBehind = now, lastIndex
+	r.wanted, r.essential = false, false
 	return []Action{Request{request}}
 }
 

@@ -21,6 +21,7 @@ type extensions struct {
 	proxy    bool // see grouplog.Session.IsProxy
 	borrows  bool // the machine neither keeps nor changes the bytes of changes
 	handle   ability.ChannelHandle
+	dropper  ability.Dropper
 }
 
 func extensionsOf(user api.StateMachine) (x extensions) {
@@ -32,6 +33,7 @@ func extensionsOf(user api.StateMachine) (x extensions) {
 	_, x.borrows = user.(ability.Borrower)
 	_, x.proxy = user.(ability.Proxy)
 	x.handle, _ = user.(ability.ChannelHandle)
+	x.dropper, _ = user.(ability.Dropper)
 	return x
 }
 

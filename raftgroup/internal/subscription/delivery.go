@@ -131,6 +131,7 @@ func (d *deliverer) advance() step {
 		return d.beginRendezvous(&rendezvous{bytes: e.Base, state: d.cursor.State})
 	case grouplog.DeliverMake:
 		if e.ForOthers && dl.obstacles.provider.Load() != nil {
+			dl.obstacles.failedMake.Store(max(dl.obstacles.failedMake.Load(), d.index()))
 			return 0 // another failure would make the consumer reload; the leader's own requests try it again
 		}
 		at, err := d.cursor.State.Clone()
@@ -138,7 +139,7 @@ func (d *deliverer) advance() step {
 			dl.report(err)
 			return 0
 		}
-		return d.beginRendezvous(&rendezvous{make: true, state: at, maker: d.cursor.Session})
+		return d.beginRendezvous(&rendezvous{make: true, state: at, maker: d.cursor.Session, lastResort: e.LastResort})
 	}
 	return 0
 }

@@ -12,7 +12,8 @@ import (
 // before the session are being replayed, and are not compared.
 func (m *machine) takeDigest(at *grouplog.State, session uint64) {
 	digester, ok := m.cfg.Machine.(api.Digester)
-	if !ok || m.broken != nil || session == 0 || session > at.Index {
+	isComparable := ok && m.broken == nil && !m.isIncomplete()
+	if !isComparable || session == 0 || session > at.Index {
 		return
 	}
 	var digest []byte

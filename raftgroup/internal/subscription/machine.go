@@ -31,6 +31,8 @@ type machine struct {
 	broken error       // its too: the state is not known, and nothing is applied any more
 	torn   bool        // its too: Restore was called, and no load has succeeded since
 
+	lastResortAt uint64 // index of its snapshot as an incomplete copy, until that is adopted or it drops more
+
 	writing atomic.Bool    // a snapshot that was captured
 	writer  sync.WaitGroup // does that
 
@@ -120,6 +122,7 @@ func (m *machine) apply(d *deliverer) {
 		_ = m.call("Apply", func() error { results = m.applyChanges(d.cursor.State, &d.readyFrom); return nil })
 	}
 	clear(changes)
+	m.noteDropped(false)
 	m.publishDeadline(d.cursor.State)
 	if m.broken == nil {
 		m.progress.advance(d.index(), &d.readyFrom, results)
@@ -212,13 +215,17 @@ func (m *machine) fail(err error, stack []byte) {
 }
 
 // capture takes hold of the state and has it written beside what goes on. One that
-// fails harms nothing: the leader asks the next subscription after a while.
+// fails harms nothing: the next subscription is asked.
 func (m *machine) capture(r *rendezvous) {
 	if m.proxy {
 		return // an older leader has asked
 	}
-	if m.broken != nil || !m.writing.CompareAndSwap(false, true) {
+	if m.broken != nil || m.writing.Load() {
 		return // the one before is being written still
+	}
+	if m.isIncomplete() && !r.lastResort {
+		m.decline(r.state.Index)
+		return
 	}
 	var write func(io.Writer) error
 	err := m.call("Capture", func() (err error) {
@@ -228,12 +235,13 @@ func (m *machine) capture(r *rendezvous) {
 		return err
 	})
 	if err != nil {
-		m.writing.Store(false)
 		if m.broken == nil {
 			snapshots{m.link}.failMake(r.state, err)
 		}
 		return
 	}
+	m.noteCaptured(r.state.Index)
+	m.writing.Store(true)
 	m.goWrite(func() {
 		defer m.writing.Store(false)
 		err := errWriteEnded // unless it returns
@@ -395,7 +403,13 @@ func (m *machine) loadBase(base []byte, at *grouplog.State) error {
 // replaceState calls Restore.
 func (m *machine) replaceState(from io.Reader) error {
 	m.torn, m.resume.skipping = true, false
-	return m.call("Restore", func() error { return m.cfg.Machine.Restore(from) })
+	if err := m.call("Restore", func() error { return m.cfg.Machine.Restore(from) }); err != nil {
+		m.obstacles.failedRestores.Add(1)
+		return err
+	}
+	m.obstacles.failedRestores.Store(0)
+	m.noteDropped(true)
+	return nil
 }
 
 // watchedReader keeps the error of what it reads from, which the user's code may

@@ -16,7 +16,11 @@ type obstacles struct {
 	provider atomic.Pointer[error] // of the provider, Capture or Restore, until one of them succeeds
 	loads    atomic.Int32          // snapshots loaded since delivery last reached the end of the log
 
-	failedMake atomic.Uint64 // index of the last request for a snapshot that it has failed at
+	failedMake   atomic.Uint64 // index of the last request for a snapshot that it has failed at
+	declinedMake atomic.Uint64 // the same, if the reason was an incomplete copy
+
+	incomplete     atomic.Pointer[error] // what the copy has dropped
+	failedRestores atomic.Int32          // calls of Restore since the last one that succeeded
 }
 
 // reloadLoop is how many loads without catching up count as a loop. One is normal, and a burst of
@@ -61,10 +65,18 @@ func (s *Subscription) AddObstacles(o *api.SubscriptionObstacles) {
 	if loads := s.obstacles.loads.Load(); loads >= reloadLoop {
 		lazymap.Put(&o.Reloading, s.cfg.Structure, fmt.Errorf("%w: %d snapshot loads without catching up with the log", api.ErrSlowConsumer, loads))
 	}
-	if err := s.obstacles.provider.Load(); err != nil && isClosed(s.delivery.begin) {
-		lazymap.Put(&o.Provider, s.cfg.Structure, *err)
-	} else if err != nil {
+	switch err := s.obstacles.provider.Load(); {
+	case err == nil:
+	case !isClosed(s.delivery.begin):
 		lazymap.Put(&o.NoBase, s.cfg.Structure, *err)
+	default:
+		lazymap.Put(&o.Provider, s.cfg.Structure, *err)
+		if s.obstacles.failedRestores.Load() > 1 { // a single failure may be transient
+			lazymap.Put(&o.NoState, s.cfg.Structure, *err)
+		}
+	}
+	if err := s.obstacles.incomplete.Load(); err != nil {
+		lazymap.Put(&o.Incomplete, s.cfg.Structure, *err)
 	}
 	if err := s.obstacles.refused.Load(); err != nil && s.session.Load() == 0 && !isClosed(s.proposalsEnded) {
 		lazymap.Put(&o.NoSession, s.cfg.Structure, *err)

@@ -20,6 +20,8 @@ type rendezvous struct {
 	// make: the state as of the nil, and the session that was asked. A base has its state too.
 	state *grouplog.State
 	maker uint64
+	// make: even an incomplete copy must.
+	lastResort bool
 
 	rewind *grouplog.State // set by who has loaded a snapshot: delivery goes on after this
 	missed uint64          // entries that were applied while a snapshot was written
