@@ -73,7 +73,7 @@ func TestFilesFormClusters(t *testing.T) {
 	scripts, err := template.New("").Funcs(template.FuncMap{"field": field, "compose": compose, "pod": pod}).ParseGlob("testdata/*.sh")
 	must(t, err)
 	bin := buildImage(t)
-	for _, name := range []string{"systemd", "compose", "kubernetes"} {
+	for _, name := range []string{"systemd", "compose", "kubernetes", "kubernetes-restore"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if _, err := exec.LookPath("docker-compose"); name == "compose" && err != nil && os.Getenv("CI") == "" {

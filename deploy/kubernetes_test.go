@@ -37,6 +37,30 @@ func TestAppliedDirectoryOwnsNoVolume(t *testing.T) {
 	}
 }
 
+func TestPageDoesNotAssumeTheShippedFiles(t *testing.T) {
+	commands := strings.Join(commandBlocks(t), "")
+	for pattern, fault := range map[string]string{
+		`delete .*-f .*`:                  "also deletes the objects that a user has added",
+		`copycat-[1-9]|readyReplicas}=\d`: "assumes a number of pods",
+	} {
+		if found := regexp.MustCompile(pattern).FindString(commands); found != "" {
+			t.Errorf("%q %s", found, fault)
+		}
+	}
+}
+
+func TestAppKeepsTheDefaultSpread(t *testing.T) {
+	if strings.Contains(read(t, "kubernetes/app.yaml"), "topologySpreadConstraints:") {
+		t.Error("a constraint replaces the scheduler's spread over machines")
+	}
+}
+
+func TestArchiveRestoreNeedsNoBackupVolume(t *testing.T) {
+	if strings.Contains(read(t, "kubernetes-backups/restore-archive.yaml"), "copycat-backups") {
+		t.Error("the pod cannot start after the loss of the backups' zone")
+	}
+}
+
 // try-kubernetes relies on that too, to stay in its own namespace.
 func TestEveryKubectlCommandNamesTheNamespace(t *testing.T) {
 	commands := regexp.MustCompile(`kubectl .*`).FindAllString(strings.Join(commandBlocks(t), ""), -1)

@@ -1,4 +1,4 @@
-# A new volume for the first storage pod, and a pod that restores a backup or the archive into it.
+# A new volume for the first storage pod, and a pod that restores a file from the backups' volume into it.
 # Set the image, and the size and storage class of the StatefulSet's volumes. See docs/operations/kubernetes.md.
 # Afterwards delete only the pod. Deleting this file's objects would delete the restored data.
 apiVersion: v1

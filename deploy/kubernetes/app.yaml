@@ -21,12 +21,6 @@ spec:
     metadata:
       labels: {app: app}
     spec:
-      topologySpreadConstraints:
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway # DoNotSchedule rules out every machine without a zone
-          labelSelector:
-            matchLabels: {app: app}
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:

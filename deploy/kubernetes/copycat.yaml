@@ -66,7 +66,9 @@ spec:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: COPYCAT_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: COPYCAT_HOST, value: "$(COPYCAT_NAME).copycat.$(NAMESPACE).svc.cluster.local"}
-            - {name: COPYCAT_PEERS, value: "copycat.$(NAMESPACE).svc.cluster.local"} # resolves to all pods
+            # The Service's name resolves to the pods that have an address. The second name makes empty pods wait for
+            # copycat-0, which has the data after a restore, instead of founding a cluster without it.
+            - {name: COPYCAT_PEERS, value: "copycat.$(NAMESPACE).svc.cluster.local,copycat-0.copycat.$(NAMESPACE).svc.cluster.local"}
             - {name: COPYCAT_BOOTSTRAP_EXPECT, value: "3"} # the replicas at the first start
             - {name: COPYCAT_BIND, value: 0.0.0.0}
             - {name: COPYCAT_DIR, value: /var/lib/copycat}
