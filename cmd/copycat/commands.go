@@ -80,6 +80,9 @@ func sections() []section {
 			{"promote", asTask(promote), "take over in this data center after the primary one is lost"},
 			{"upgrade", asTask(upgrade), "show the versions and the way back; finalize or hold an upgrade"},
 		}},
+		{"on the machine of a running node", false, []command{
+			{"profile", profile, "write a CPU, heap or goroutine profile for go tool pprof"},
+		}},
 		{"while it is stopped", false, []command{
 			{"recover", rebuild, "bring back structures that have permanently lost their quorum"},
 		}},

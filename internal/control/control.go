@@ -71,6 +71,7 @@ func Answers(n *Node) nodestatus.Answers {
 		nodestatus.Promote.Route(n.promote), operator.GetLeftovers.Route(bounded(n, n.Purger.List)), operator.PurgeLeftovers.Route(bounded(n, n.Purger.Purge)),
 		operator.PlanSuperseded.Route(bounded(n, n.planSuperseded)), operator.BackupSuperseded.Route(n.backUpSuperseded),
 		nodestatus.ChangeUpgrade.Route(n.changeUpgrade),
+		nodestatus.Profile.Route(bounded(n, profile)).LocalOnly(), // a profile shows the whole host program
 		nodestatus.ResolveStructure.Route(n.resolveStructure), nodestatus.ResolveNode.Route(n.resolveNode),
 		nodestatus.GetHoldings.Route(bounded(n, n.holdings)), nodestatus.GetSurvey.Route(bounded(n, n.surveyHoldings)), nodestatus.Forget.Route(bounded(n, n.forget)),
 		nodestatus.GetRemoval.Route(n.removal(false)), nodestatus.RemoveNode.Route(n.removal(true)),

@@ -3,6 +3,7 @@ package nodestatus
 import (
 	"context"
 	"net"
+	"net/http"
 	"os"
 	"strconv"
 	"strings"
@@ -38,6 +39,28 @@ func (s *Server) ServeConn(c net.Conn) {
 	if _ = s.http.Serve(l); l.accepted { // it fails at the second Accept, and the connection goes on
 		<-conn.closed
 	}
+}
+
+// remoteCallerKey marks the context of a request that has come through ServeConn.
+type remoteCallerKey struct{}
+
+// markRemoteCaller is the server's ConnContext.
+func markRemoteCaller(ctx context.Context, c net.Conn) context.Context {
+	if _, remote := c.(*watchedConn); remote {
+		return context.WithValue(ctx, remoteCallerKey{}, true)
+	}
+	return ctx
+}
+
+// LocalOnly returns a route that refuses the connections of ServeConn.
+func (r Route) LocalOnly() Route {
+	return Route{r.pattern, func(w http.ResponseWriter, req *http.Request) {
+		if req.Context().Value(remoteCallerKey{}) != nil {
+			fail(w, Refusal("the node serves this request only on its local socket"))
+			return
+		}
+		r.handler(w, req)
+	}}
 }
 
 type watchedConn struct {

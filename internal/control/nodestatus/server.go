@@ -78,6 +78,7 @@ func ServeOn(l net.Listener, log *slog.Logger, answers Answers) *Server {
 	s.SetAnswers(answers)
 	s.http = &http.Server{
 		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.routes.Load().ServeHTTP(w, r) }),
+		ConnContext:       markRemoteCaller,
 		ReadHeaderTimeout: 5 * time.Second, WriteTimeout: writeTimeout, MaxHeaderBytes: 1 << 14,
 		ErrorLog: slog.NewLogLogger(log.With("socket", l.Addr().String()).Handler(), slog.LevelWarn),
 	}
