@@ -247,6 +247,8 @@ type CopyCat interface {
 	// A voting node also waits for the structures that lack a voter which it is to take over,
 	// so the call on a replacement is the gate for replacing the next machine.
 	// A voter counts only if its node has told this one that its disk takes writes.
+	// On a voting node of a standby site that is not drained, it also waits until that site has a
+	// copy of every structure. That wakes all quiesced structures, so do not use it as a periodic probe.
 	// Call it before Shutdown in a rolling restart, and after the start, when the program
 	// has subscribed: for that only the command copycat wait waits. Structures with fewer than
 	// three voters, as in a cluster of two nodes, cannot do without one, and count as healthy
