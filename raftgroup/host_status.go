@@ -61,6 +61,8 @@ type Troubles struct {
 	Broken int
 	// SlowConsumers counts the warnings ErrSlowConsumer so far.
 	SlowConsumers uint64
+	// LeaderChanges counts each EventLeaderChanged so far, except for the first of each replica.
+	LeaderChanges uint64
 	// ClockStep is how far the time of day has stepped forward without log time following yet.
 	ClockStep time.Duration
 	// ClockJumpForward and ClockJumpBack are the sizes of the latest steps, within 15 minutes, that the cluster's
@@ -80,5 +82,6 @@ func (h *Host) Troubles() Troubles {
 		LogWait: h.env.Clock.Now().Sub(asked), Waiting: len(h.subscribers.allAwaitedLocked()),
 		Broken: len(h.subscribers.broken), SlowConsumers: h.subscribers.slowConsumers.Load(), ClockStep: step,
 		ClockJumpForward: jumps.Forward, ClockJumpBack: jumps.Back, ReplacedChanges: h.env.ReplacedChanges.Load(),
+		LeaderChanges: h.rt.LeaderChanges.Load(),
 	}
 }

@@ -62,7 +62,9 @@ func serve(ctx context.Context, t *task) (err error) {
 		return err
 	}
 	checkRestarts(cc, t.args)
-	web.attach(cc)
+	if err := web.attach(cc); err != nil {
+		return err
+	}
 	defer web.detach()
 	if _, err := fmt.Fprintln(t.out, readyLine(cc.Status(), web.url)); err != nil {
 		return err

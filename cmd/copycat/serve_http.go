@@ -62,8 +62,16 @@ func (a *adminServer) listen(address string, log *slog.Logger) error {
 	return nil
 }
 
-func (a *adminServer) attach(cc copycat.CopyCat) { a.handler.Store(new(admin.Handler(cc))) }
-func (a *adminServer) detach()                   { a.handler.Store(nil) }
+func (a *adminServer) attach(cc copycat.CopyCat) error {
+	h, err := withProcessMetrics(admin.Handler(cc))
+	if err != nil {
+		return fmt.Errorf("process metrics: %w", err)
+	}
+	a.handler.Store(&h)
+	return nil
+}
+
+func (a *adminServer) detach() { a.handler.Store(nil) }
 
 func (a *adminServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if h := a.handler.Load(); h != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/operator"
+	"github.com/copycat-replication/copycat/internal/sys/release"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 )
@@ -207,6 +208,6 @@ func TestHTTPAddress(t *testing.T) {
 func TestVersion(t *testing.T) {
 	t.Parallel()
 	expect(t, 0, runtime.Version(), "version")
-	expect(t, 0, ", release "+release+"\n", "version")
+	expect(t, 0, ", release "+release.Number+"\n", "version")
 	expect(t, 0, "feature level", "--version")
 }

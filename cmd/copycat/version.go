@@ -7,11 +7,9 @@ import (
 	"runtime"
 	"runtime/debug"
 
+	"github.com/copycat-replication/copycat/internal/sys/release"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
-
-// release is the number of this build. It ends in -dev between two releases.
-const release = "0.10-dev"
 
 // version prints what the Go toolchain recorded about this build.
 func version(_ context.Context, t *task) error {
@@ -23,6 +21,6 @@ func version(_ context.Context, t *task) error {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		module = cmp.Or(info.Main.Version, module)
 	}
-	_, err := fmt.Fprintf(t.out, "copycat %s, feature level %d, %s %s/%s, release %s\n", module, raftgroup.FeatureLevel, runtime.Version(), runtime.GOOS, runtime.GOARCH, release)
+	_, err := fmt.Fprintf(t.out, "copycat %s, feature level %d, %s %s/%s, release %s\n", module, raftgroup.FeatureLevel, runtime.Version(), runtime.GOOS, runtime.GOARCH, release.Number)
 	return err
 }

@@ -45,6 +45,31 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write to its disk."
           description: Free disk space. After an I/O error, repair the disk and restart the node.
+      # A node refuses writes below its reserve of 192 MiB, which is more than a tenth of a small volume.
+      - alert: CopyCatDiskNearlyFull
+        expr: copycat_disk_free_bytes < clamp_min(0.1 * copycat_disk_size_bytes, 512 * 2^20)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has only {{ $value | humanize1024 }}B of disk space left."
+          description: Enlarge the volume or delete data, before the node refuses writes.
+      # The WAL grows quickly while much space is free, and then stops. The second clause ignores that growth.
+      - alert: CopyCatDiskFillingUp
+        expr: predict_linear(copycat_disk_free_bytes[1h], 4 * 3600) < 192 * 2^20 and copycat_disk_free_bytes < 0.4 * copycat_disk_size_bytes
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "At this rate, the disk of {{ $labels.instance }} is full within four hours."
+          description: Enlarge the volume, or find the growing structure with copycat ls.
+      # A rolling restart can move a group's leader away from each voter and back: ten changes with five voters.
+      # This rule needs more than four in each of three consecutive windows.
+      - alert: CopyCatLeadersKeepChanging
+        expr: increase(copycat_leader_changes_total[15m]) / max_over_time(copycat_replicas[15m]) > 4
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The groups on {{ $labels.instance }} change their leader {{ $value | humanize }} times in 15 minutes, on average."
+          description: Look for packet loss, slow disks, CPU starvation and nodes that keep restarting.
       - alert: CopyCatLogCorruption
         expr: increase(copycat_log_lost_entries_total[1h]) > 0
         labels: {severity: warning}

@@ -140,3 +140,44 @@ tests:
       - expr: count by (job) (ALERTS{alertname="CopyCatStandbyBehind",alertstate="firing"})
         eval_time: 40m
         exp_samples: [{labels: '{job="bad"}', value: 1}]
+  # "small" is close to the reserve with 40 % free. "ok" is low only while it writes a snapshot.
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_disk_free_bytes{instance="bad"}', values: '9e9x60'}
+      - {series: 'copycat_disk_size_bytes{instance="bad"}', values: '100e9x60'}
+      - {series: 'copycat_disk_free_bytes{instance="small"}', values: '4e8x60'}
+      - {series: 'copycat_disk_size_bytes{instance="small"}', values: '1e9x60'}
+      - {series: 'copycat_disk_free_bytes{instance="ok"}', values: '11e9x30 5e9x2 11e9x30'}
+      - {series: 'copycat_disk_size_bytes{instance="ok"}', values: '100e9x60'}
+    promql_expr_test:
+      - expr: count by (instance) (max_over_time(ALERTS{alertname="CopyCatDiskNearlyFull",alertstate="firing"}[1h]))
+        eval_time: 1h
+        exp_samples: [{labels: '{instance="bad"}', value: 1}, {labels: '{instance="small"}', value: 1}]
+  # "bad" is full after four hours, and "ok" after two days. The WAL of "new" grows by 7 GB, and then stops.
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_disk_free_bytes{instance="bad"}', values: '36e9-15e7x90'}
+      - {series: 'copycat_disk_size_bytes{instance="bad"}', values: '100e9x90'}
+      - {series: 'copycat_disk_free_bytes{instance="ok"}', values: '30e9-1e7x90'}
+      - {series: 'copycat_disk_size_bytes{instance="ok"}', values: '100e9x90'}
+      - {series: 'copycat_disk_free_bytes{instance="new"}', values: '19e9-2e8x35 12e9x55'}
+      - {series: 'copycat_disk_size_bytes{instance="new"}', values: '20e9x90'}
+    promql_expr_test:
+      - expr: count by (instance) (max_over_time(ALERTS{alertname="CopyCatDiskFillingUp",alertstate="firing"}[90m]))
+        eval_time: 90m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]
+  # "fast" and "slow" see the worst rolling restart of five nodes, including their own. "balanced" moves a few leaders.
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_leader_changes_total{instance="bad"}', values: '0+1x90'}
+      - {series: 'copycat_replicas{instance="bad"}', values: '2x90'}
+      - {series: 'copycat_leader_changes_total{instance="fast"}', values: '0x10 2000 4000 _ 0 2000 4000 6000x74'}
+      - {series: 'copycat_replicas{instance="fast"}', values: '1000x90'}
+      - {series: 'copycat_leader_changes_total{instance="slow"}', values: '0x10 2000x6 4000x6 _ 0 2000x4 4000x6 6000x55'}
+      - {series: 'copycat_replicas{instance="slow"}', values: '1000x90'}
+      - {series: 'copycat_leader_changes_total{instance="balanced"}', values: '0+10x90'}
+      - {series: 'copycat_replicas{instance="balanced"}', values: '1000x90'}
+    promql_expr_test:
+      - expr: count by (instance) (max_over_time(ALERTS{alertname="CopyCatLeadersKeepChanging",alertstate="firing"}[90m]))
+        eval_time: 90m
+        exp_samples: [{labels: '{instance="bad"}', value: 1}]

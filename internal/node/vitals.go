@@ -4,19 +4,23 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
-// measureDisk notes the free space for vitals, which must not wait for a disk that hangs.
+// measureDisk notes the volume's space for vitals and metrics, which must not wait for a disk that hangs.
 func (n *Node) measureDisk() {
-	if free, err := n.stores.FS.Free(n.stores.Path); err == nil {
-		n.freeBytes.Store(max(free, 1))
+	if space, err := vfs.SpaceOf(n.stores.FS, n.stores.Path); err == nil {
+		n.space.Store(&space)
 	} else {
-		n.freeBytes.Store(0)
+		n.space.Store(nil)
 	}
 }
 
 func (n *Node) vitals() clusterstatus.Vitals {
-	v := clusterstatus.Vitals{FreeBytes: n.freeBytes.Load(), CertificateExpiry: n.certificates.Load().Expiry()}
+	v := clusterstatus.Vitals{CertificateExpiry: n.certificates.Load().Expiry()}
+	if space := n.space.Load(); space != nil {
+		v.FreeBytes = max(space.Free, 1) // zero means unknown
+	}
 	if last := max(n.stores.Dir.Identity().LastBackup, n.archiving.Status().Covered); last > 0 {
 		v.LastBackup = time.Unix(last, 0).UTC()
 	}

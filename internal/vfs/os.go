@@ -122,12 +122,18 @@ type heldLock struct{ f *os.File }
 func (l heldLock) Close() error { return wrapOS(errors.Join(unlockFile(l.f), l.f.Close())) }
 
 // Free implements FS.
-func (OS) Free(dir string) (uint64, error) {
-	n, err := freeBytes(filepath.FromSlash(dir))
+func (o OS) Free(dir string) (uint64, error) {
+	space, err := o.Space(dir)
+	return space.Free, err
+}
+
+// Space serves SpaceOf.
+func (OS) Space(dir string) (Space, error) {
+	space, err := volumeSpace(filepath.FromSlash(dir))
 	if err != nil {
-		return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
+		return Space{}, &fs.PathError{Op: "statfs", Path: dir, Err: err}
 	}
-	return n, nil
+	return space, nil
 }
 
 // WriteAt implements io.WriterAt.

@@ -4,13 +4,11 @@ package vfs
 
 import "golang.org/x/sys/unix"
 
-func freeBytes(dir string) (uint64, error) {
+func volumeSpace(dir string) (Space, error) {
 	var st unix.Statfs_t
 	if err := ignoringEINTR(func() error { return unix.Statfs(dir, &st) }); err != nil {
-		return 0, err
+		return Space{}, err
 	}
-	if int64(st.Bavail) < 0 { // FreeBSD counts below zero inside root's reserve
-		return 0, nil
-	}
-	return uint64(st.Bavail) * uint64(st.Bsize), nil
+	free := max(int64(st.Bavail), 0) // FreeBSD counts below zero inside root's reserve
+	return Space{Free: uint64(free) * uint64(st.Bsize), Size: st.Blocks * uint64(st.Bsize)}, nil
 }

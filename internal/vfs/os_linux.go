@@ -54,22 +54,26 @@ func hasJournal(st *unix.Statfs_t) bool {
 	return st.Type == unix.EXT4_SUPER_MAGIC || st.Type == unix.XFS_SUPER_MAGIC
 }
 
-func freeBytes(dir string) (uint64, error) {
+func volumeSpace(dir string) (Space, error) {
 	var st unix.Statfs_t
 	if err := ignoringEINTR(func() error { return unix.Statfs(dir, &st) }); err != nil {
-		return 0, err
+		return Space{}, err
 	}
-	return available(&st), nil
+	return Space{Free: available(&st), Size: st.Blocks * blockBytes(&st)}, nil
 }
 
-// available counts in f_frsize, as statfs does. f_bsize is the best size for a transfer,
-// which FUSE and virtiofs let differ: with Docker Desktop it is 256 times as much.
 func available(st *unix.Statfs_t) uint64 {
 	if st.Blocks == 0 && st.Bavail == 0 { // it does not tell: ramfs, FUSE without a handler
 		return 1 << 60
 	}
+	return st.Bavail * blockBytes(st)
+}
+
+// blockBytes is f_frsize, the unit of statfs. f_bsize is the best size for a transfer,
+// which FUSE and virtiofs let differ: with Docker Desktop it is 256 times as much.
+func blockBytes(st *unix.Statfs_t) uint64 {
 	if st.Frsize > 0 {
-		return st.Bavail * uint64(st.Frsize)
+		return uint64(st.Frsize)
 	}
-	return st.Bavail * uint64(st.Bsize)
+	return uint64(st.Bsize)
 }

@@ -24,7 +24,7 @@ func syncDir(dir string) error {
 // and this system has no lock that we know to end with its process.
 func lockFile(*os.File) error { return errors.ErrUnsupported }
 
-func freeBytes(string) (uint64, error) { return 0, errors.ErrUnsupported }
+func volumeSpace(string) (Space, error) { return Space{}, errors.ErrUnsupported }
 
 func unlockFile(*os.File) error { return nil }
 

@@ -49,16 +49,16 @@ func lockFile(f *os.File) error {
 	return err
 }
 
-func freeBytes(dir string) (uint64, error) {
+func volumeSpace(dir string) (Space, error) {
 	p, err := windows.UTF16PtrFromString(dir)
 	if err != nil {
-		return 0, err
+		return Space{}, err
 	}
-	var free uint64
-	if err := windows.GetDiskFreeSpaceEx(p, &free, nil, nil); err != nil {
-		return 0, err
+	var space Space
+	if err := windows.GetDiskFreeSpaceEx(p, &space.Free, &space.Size, nil); err != nil {
+		return Space{}, err
 	}
-	return free, nil
+	return space, nil
 }
 
 // unlockFile does nothing: a process that is started has no handle of this one.

@@ -30,11 +30,11 @@ func source(ctx context.Context) (string, error) {
 	return root, nil
 }
 
-var releaseConstant = regexp.MustCompile(`(?m)^const release = "(.+)"$`)
+var releaseConstant = regexp.MustCompile(`(?m)^const Number = "(.+)"$`)
 
 // releaseOf names a source tree by the number that "copycat version" prints, and by its commit if git knows one.
 func releaseOf(ctx context.Context, root string) (string, error) {
-	file := filepath.Join(root, "cmd", "copycat", "version.go")
+	file := filepath.Join(root, "internal", "sys", "release", "release.go")
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return "", err

@@ -7,6 +7,7 @@ import (
 	"io"
 	"iter"
 	"math"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,6 +20,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
 	"github.com/copycat-replication/copycat/internal/observe/exposition"
 	"github.com/copycat-replication/copycat/internal/observe/health"
+	"github.com/copycat-replication/copycat/internal/sys/release"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
 	"github.com/copycat-replication/copycat/wal"
@@ -43,6 +45,8 @@ type Sources struct {
 	Expiry     time.Time // of the first certificate
 	LastBackup int64     // Unix seconds
 	Archive    archiving.Status
+	DiskFree   uint64 // bytes, as last measured
+	DiskSize   uint64 // zero: neither is known
 }
 
 // Write writes all metrics in the Prometheus text format.
@@ -141,6 +145,11 @@ func (m *Meters) metrics(s Sources, groups iter.Seq[*raftgroup.GroupStatus]) []m
 	leaderMoves, voterMoves := s.Host.BalanceMoves()
 	local, remote := s.Host.ReadCounts()
 	return []metric{
+		{
+			name: "build_info", help: "Always 1. The labels identify the build of CopyCat.", labels: []string{"feature_level", "goversion", "version"},
+			series: []exposition.Series{{Labels: []string{fmt.Sprint(raftgroup.FeatureLevel), runtime.Version(), release.Number}, Value: 1}},
+		},
+
 		{name: "nodes", help: "Nodes of the cluster that gossip knows, dead ones included.", value: float64(nodes.Nodes)},
 		{name: "nodes_alive", help: "Those of them that are alive.", value: float64(nodes.Alive)},
 		{name: "gossip_health", help: "0 is well; more: this node is slow to answer others.", value: float64(nodes.Health)},
@@ -155,6 +164,7 @@ func (m *Meters) metrics(s Sources, groups iter.Seq[*raftgroup.GroupStatus]) []m
 		{name: "replicas_set_aside", help: "Replicas whose log is damaged on this node's disk.", value: float64(log.Suspects)},
 		{name: "entries_behind", help: "Log entries that are committed and not applied here, over all replicas.", value: lag},
 		{name: "standby_lag_seconds", help: "How long the standby site has lacked a committed change, at most, among the groups that this node leads.", value: standbyLag, absent: s.Pair.Nodes == nil},
+		{name: "leader_changes_total", help: "Leader changes that the replicas on this node have seen. A replica's first leader does not count.", value: float64(troubles.LeaderChanges)},
 		{name: "balance_leader_moves_total", help: "Leaderships that this node has transferred for balancing.", value: float64(leaderMoves)},
 		{name: "balance_voter_moves_total", help: "Voters that leaders on this node have moved for balancing.", value: float64(voterMoves)},
 
@@ -167,6 +177,8 @@ func (m *Meters) metrics(s Sources, groups iter.Seq[*raftgroup.GroupStatus]) []m
 			labels: []string{"served"}, series: seriesOf(map[string]float64{"local": float64(local), "leader": float64(remote)}),
 		},
 
+		{name: "disk_free_bytes", help: "Space available on the data directory's volume, as last measured.", value: float64(s.DiskFree), absent: s.DiskSize == 0},
+		{name: "disk_size_bytes", help: "Size of the data directory's volume.", value: float64(s.DiskSize), absent: s.DiskSize == 0},
 		{name: "disk_full", help: "1: this node takes no changes, since the disk is below its reserve, or no new file can be made for the log.", value: one(errors.Is(health, wal.ErrDiskFull))},
 		{name: "storage_failed", help: "1: a write or a sync has failed, and this node writes no more until it is started again.", value: one(errors.Is(health, wal.ErrFailed))},
 		{name: "log_cold_failed", help: "1: old entries cannot move to the log's cold tier, so that the log may grow until the disk is full.", value: one(log.ColdFailed)},

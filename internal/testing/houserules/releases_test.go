@@ -16,7 +16,7 @@ func TestListsOfReleasesAgree(t *testing.T) {
 	if len(lines) != len(released.All) {
 		t.Errorf("releases.txt has %d entries, of which %d are well-formed", len(lines), len(released.All))
 	}
-	manual, version := readFile(t, "docs/reference/releases.md"), readFile(t, "cmd/copycat/version.go")
+	manual, version := readFile(t, "docs/reference/releases.md"), readFile(t, "internal/sys/release/release.go")
 	for _, r := range released.All {
 		if !strings.HasPrefix(r.Commit, r.Short) {
 			t.Errorf("release %s: %s does not abbreviate %s", r.Number, r.Short, r.Commit)
@@ -25,7 +25,7 @@ func TestListsOfReleasesAgree(t *testing.T) {
 			t.Errorf("docs/reference/releases.md lacks the row %q", row)
 		}
 		if strings.Contains(version, `"`+r.Number+`-dev"`) {
-			t.Errorf("cmd/copycat/version.go says that release %s is still to come", r.Number)
+			t.Errorf("internal/sys/release says that release %s is still to come", r.Number)
 		}
 	}
 	// A module that imports only hashiraft gets the library that hashiraft requires.

@@ -161,3 +161,11 @@ func (m *FS) Free(dir string) (uint64, error) {
 	}
 	return uint64(max(m.capacity-m.used, 0)), nil
 }
+
+// Space serves vfs.SpaceOf. The size is that of SetCapacity.
+func (m *FS) Space(dir string) (vfs.Space, error) {
+	free, err := m.Free(dir)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return vfs.Space{Free: free, Size: uint64(m.capacity)}, err
+}

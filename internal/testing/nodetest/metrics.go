@@ -9,7 +9,7 @@ import (
 )
 
 // sample is a line of the text format: a name, perhaps a label, and a value.
-var sample = regexp.MustCompile(`^(copycat_[a-z_]+)(?:\{structure="([0-9A-Z]{26})"\}|\{kind="([a-z_]+)",severity="(?:critical|warning)"\}|\{(?:le|voters|peer_dc|served)="((?:[^"\\]|\\.)+)"\})? ([0-9]+(?:\.[0-9]+)?)$`)
+var sample = regexp.MustCompile(`^(copycat_[a-z_]+)(?:\{structure="([0-9A-Z]{26})"\}|\{kind="([a-z_]+)",severity="(?:critical|warning)"\}|\{(?:le|voters|peer_dc|served)="((?:[^"\\]|\\.)+)"\}|\{feature_level="[0-9]+",goversion="[^"]+",version="[^"]+"\})? ([0-9]+(?:\.[0-9]+)?)$`)
 
 // Samples reads what WriteMetrics writes, and fails for what is not in its format.
 func Samples(t *testing.T, cc interface{ WriteMetrics(io.Writer) error }) map[string]string {

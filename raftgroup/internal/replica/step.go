@@ -204,6 +204,9 @@ func (g *Replica) onSoftState(s *raft.SoftState) {
 	g.failedCampaigns.Follow(g.role, s)
 	g.role, g.lead, g.statusDirty = s.RaftState, s.Lead, true
 	if s.Lead != raft.None {
+		if hadLeader := g.earlyCampaign.leader != 0; hadLeader && changed {
+			g.host.LeaderChanges.Add(1)
+		}
 		g.earlyCampaign.noteOutage(g, id.Replica(s.Lead))
 		g.earlyCampaign.leader = id.Replica(s.Lead)
 		g.earlyCampaign.monitorLeader(g)
