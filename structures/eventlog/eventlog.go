@@ -90,7 +90,7 @@ type Status struct {
 // Status reads the log's extent and retention, linearizably by default.
 func (l *Log[T]) Status(ctx context.Context, level ...copycat.ReadLevel) (s Status, err error) {
 	m := l.machine
-	err = l.handle.Read(ctx, level, func() { s = Status{m.oldest(), m.next, m.bytes, m.retention} })
+	err = l.handle.Read(ctx, level, func() { s = Status{m.oldest(), m.next, m.records.size(), m.retention} })
 	return s, l.handle.Wrap("status", err)
 }
 

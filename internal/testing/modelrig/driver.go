@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
@@ -38,6 +40,7 @@ type Driver[R any] struct {
 	captured      func(io.Writer) error
 	since         []func(Machine)
 	state, digest []byte
+	fingerprint   uint64
 }
 
 // Seeds runs a subtest for each seed.
@@ -123,6 +126,19 @@ func (d *Driver[R]) step(entry func(Machine)) {
 		d.t.Fatalf("only one of state and digest changed before change %d", d.Next.First)
 	}
 	d.state, d.digest = state, digest
+	d.fingerprint = xxhash.Sum64(fmt.Append(nil, d.fingerprint, xxhash.Sum64(state), digest))
+}
+
+// Fingerprint is a hash of the snapshots and digests after all entries so far.
+func (d *Driver[R]) Fingerprint() string { return fmt.Sprintf("%016x", d.fingerprint) }
+
+// Bytes returns n random bytes.
+func Bytes(random *rand.Rand, n int) []byte {
+	b := make([]byte, n)
+	for i := range b {
+		b[i] = byte(random.Uint32())
+	}
+	return b
 }
 
 func (d *Driver[R]) restore() {
