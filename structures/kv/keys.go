@@ -12,7 +12,7 @@ import (
 // Keys iterates over the keys in span, in order, without decoding values.
 func (v *View[T]) Keys(span Span) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		v.entries.Ascend(kvstate.Span(span))(func(key string, _ *kvstate.Record) bool { return yield(key) })
+		v.entries.Ascend(kvstate.Span(span))(func(key string, _ kvstate.Record) bool { return yield(key) })
 	}
 }
 

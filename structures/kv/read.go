@@ -24,16 +24,17 @@ type Entry[T any] struct {
 	Lease          LeaseID           // zero unless put WithLease
 }
 
-// entry decodes a record. A nil record is ErrNotFound, unwrapped because misses are common.
-func (m *Map[T]) entry(key string, r *kvstate.Record) (e Entry[T], err error) {
-	if r == nil {
+// entry decodes a record. An absent record is ErrNotFound, unwrapped because misses are common.
+func (m *Map[T]) entry(key string, record kvstate.Record) (e Entry[T], err error) {
+	if record == kvstate.Absent {
 		return e, ErrNotFound
 	}
+	r, value := record.Unpack()
 	e = Entry[T]{Key: key, Revision: r.Revision, CreateRevision: r.Created, Version: r.Version, Session: r.Session, Lease: LeaseID(r.Lease)}
 	if r.Expires != 0 {
 		e.Expires = time.Unix(0, r.Expires)
 	}
-	if e.Value, err = m.values.Decode(r.Value); err != nil {
+	if e.Value, err = m.values.DecodeString(value); err != nil {
 		err = m.handle.Wrap(fmt.Sprintf("key %q", key), err)
 	}
 	return e, err
@@ -42,7 +43,7 @@ func (m *Map[T]) entry(key string, r *kvstate.Record) (e Entry[T], err error) {
 // Get returns the key's entry or [ErrNotFound]. The read satisfies all given levels, and is linearizable
 // without one.
 func (m *Map[T]) Get(ctx context.Context, key string, level ...copycat.ReadLevel) (Entry[T], error) {
-	var r *kvstate.Record
+	var r kvstate.Record
 	err := base.CheckKey("key", key)
 	if err == nil {
 		err = m.handle.Sync(m.handle.Reading(ctx, level, base.Keys{Start: key, Single: true}), level)
@@ -115,8 +116,8 @@ func (v *View[T]) Backward(span Span) iter.Seq2[Entry[T], error] {
 	return v.decode(v.entries.Descend(kvstate.Span(span)))
 }
 
-func (v *View[T]) decode(records iter.Seq2[string, *kvstate.Record]) iter.Seq2[Entry[T], error] {
+func (v *View[T]) decode(records iter.Seq2[string, kvstate.Record]) iter.Seq2[Entry[T], error] {
 	return func(yield func(Entry[T], error) bool) {
-		records(func(key string, r *kvstate.Record) bool { return yield(v.m.entry(key, r)) })
+		records(func(key string, r kvstate.Record) bool { return yield(v.m.entry(key, r)) })
 	}
 }

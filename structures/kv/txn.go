@@ -93,7 +93,7 @@ func (v *View[T]) nameDeleted(conflict *ConflictError, spans []*kvpb.SpanConditi
 	_ = v.m.handle.View(func() { // a stopped handle fails the next attempt
 		for _, s := range spans {
 			for key, then := range v.entries.Ascend(kvstate.Span{Start: string(s.Start), End: string(s.End)}) {
-				if now := v.m.state.Entries.Get(key).RevisionOrZero(); now != then.Revision {
+				if now := v.m.state.Entries.Get(key).Revision(); now != then.Revision() {
 					named = &ConflictError{Key: key, Revision: now}
 					return
 				}
@@ -154,7 +154,7 @@ func (tx *Txn[T]) Get(key string) (Entry[T], error) {
 	}
 	r := tx.entries.Get(key)
 	if tx.writes[key] == nil {
-		tx.keys[key] = r.RevisionOrZero()
+		tx.keys[key] = r.Revision()
 	}
 	return tx.view.m.entry(key, r)
 }
@@ -227,7 +227,7 @@ func (tx *Txn[T]) record(w *kvpb.Write) error {
 	if w.Type == kvpb.Write_DELETE {
 		tx.entries.Delete(key)
 	} else {
-		tx.entries.Set(key, &kvstate.Record{Value: w.Value})
+		tx.entries.Set(key, kvstate.NewRecord(kvstate.Meta{}, w.Value))
 	}
 	return tx.size.Take("command", w.Size())
 }

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
-	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
@@ -194,8 +193,8 @@ func since(h kvstate.History, newest, revision uint64) ([]kvstate.Event, error) 
 
 func (m *Map[T]) event(e kvstate.Event) (Event[T], error) {
 	var failed error
-	decode := func(r *kvstate.Record) *Entry[T] {
-		if r == nil {
+	decode := func(r kvstate.Record) *Entry[T] {
+		if r == kvstate.Absent {
 			return nil
 		}
 		entry, err := m.entry(e.Key, r)
@@ -210,9 +209,10 @@ func (m *Map[T]) event(e kvstate.Event) (Event[T], error) {
 // and values they may hold. A new map retains 32,768 events and 16 MiB. The newest revision stays for
 // 15 s even if it is larger. Under the default limits, a purge also shortens the history then.
 func (m *Map[T]) SetHistory(ctx context.Context, events, bytes int) error {
-	if events <= 0 || bytes <= 0 {
-		return m.handle.Wrap("set history", fmt.Errorf("%w: %d events and %d bytes must be positive", structures.ErrInvalid, events, bytes))
+	limits, err := kvstate.NewRetention(events, bytes)
+	if err != nil {
+		return m.handle.Wrap("set history", err)
 	}
-	_, err := m.commit(ctx, "set history", &kvpb.Command{Retention: &kvpb.Retention{Events: uint64(events), Bytes: uint64(bytes)}})
+	_, err = m.commit(ctx, "set history", &kvpb.Command{Retention: limits})
 	return err
 }

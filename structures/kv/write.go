@@ -19,7 +19,7 @@ type Result[T any] struct {
 
 	m        *Map[T]
 	key      string
-	previous *kvstate.Record
+	previous kvstate.Record
 }
 
 // Previous returns the entry that the write replaced or deleted, or [ErrNotFound]. It decodes on demand,

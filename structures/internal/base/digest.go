@@ -13,9 +13,18 @@ type Digest uint64
 
 // Hash returns the digest of one element.
 func Hash(key string, value []byte, numbers ...uint64) Digest {
+	return hash(key, xxhash.Sum64(value), numbers)
+}
+
+// HashString is Hash for a value in a string.
+func HashString(key, value string, numbers ...uint64) Digest {
+	return hash(key, xxhash.Sum64String(value), numbers)
+}
+
+func hash(key string, valueSum uint64, numbers []uint64) Digest {
 	var scratch [96]byte
 	b := binary.LittleEndian.AppendUint64(scratch[:0], xxhash.Sum64String(key))
-	b = binary.LittleEndian.AppendUint64(b, xxhash.Sum64(value))
+	b = binary.LittleEndian.AppendUint64(b, valueSum)
 	for _, n := range numbers {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
+	"strings"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
@@ -89,6 +90,25 @@ func (v Values[T]) Decode(stored []byte) (T, error) {
 	if v.custom {
 		stored = bytes.Clone(stored) // a codec that works in place must not alter replicated state
 	}
+	return v.decode(stored)
+}
+
+// DecodeString is Decode for bytes that are stored in a string. It copies them once.
+func (v Values[T]) DecodeString(stored string) (value T, _ error) {
+	if !v.custom {
+		switch target := any(&value).(type) {
+		case *string:
+			*target = strings.Clone(stored)
+			return value, nil
+		case *[]byte:
+			*target = []byte(stored)
+			return value, nil
+		}
+	}
+	return v.decode([]byte(stored))
+}
+
+func (v Values[T]) decode(stored []byte) (T, error) {
 	value, err := v.codec.Decode(stored)
 	if err != nil {
 		var zero T

@@ -60,7 +60,7 @@ func (m *Machine) permits(writes []*kvpb.Write) (Refusal, bool) {
 				return Refusal{Why: NoLease, Number: w.Lease}, false
 			}
 		}
-		if w.Type == kvpb.Write_RENEW && m.Entries.Get(string(w.Key)) == nil {
+		if w.Type == kvpb.Write_RENEW && m.Entries.Get(string(w.Key)) == Absent {
 			return Refusal{Why: NoKey, Name: string(w.Key)}, false
 		}
 	}
@@ -72,7 +72,7 @@ func (m *Machine) permits(writes []*kvpb.Write) (Refusal, bool) {
 // one lowers the count.
 func (m *Machine) satisfies(cmd *kvpb.Command) (Refusal, bool) {
 	for _, k := range cmd.Keys {
-		if revision := m.Entries.Get(string(k.Key)).RevisionOrZero(); revision != k.Revision {
+		if revision := m.Entries.Get(string(k.Key)).Revision(); revision != k.Revision {
 			return Refusal{Conflict, string(k.Key), revision}, false
 		}
 	}
@@ -86,8 +86,8 @@ func (m *Machine) satisfiesSpans(spans []*kvpb.SpanCondition, baseRevision uint6
 	for _, s := range spans {
 		var count uint64
 		for key, r := range m.Entries.Ascend(Span{string(s.Start), string(s.End)}) {
-			if count++; r.Revision > baseRevision {
-				return Refusal{Conflict, key, r.Revision}, false
+			if count++; r.Revision() > baseRevision {
+				return Refusal{Conflict, key, r.Revision()}, false
 			}
 		}
 		if count != s.Count {

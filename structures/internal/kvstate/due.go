@@ -10,10 +10,11 @@ import (
 func (m *Machine) Expires(keys base.Keys, at time.Time) bool {
 	now := at.UnixNano()
 	if keys.Single {
-		r := m.Entries.Get(keys.Start)
-		if r == nil {
+		record := m.Entries.Get(keys.Start)
+		if record == Absent {
 			return false
 		}
+		r := record.Meta()
 		l, leased := m.Leases.Get(r.Lease)
 		return r.Expires != 0 && r.Expires <= now || leased && l.Expires <= now
 	}

@@ -1,8 +1,11 @@
 package kvstate
 
 import (
+	"fmt"
 	"slices"
 
+	"github.com/copycat-replication/copycat/internal/structure/kvpb"
+	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 )
 
@@ -11,6 +14,14 @@ const (
 	defaultHistoryEvents = 32_768
 	defaultHistoryBytes  = 16 << 20
 )
+
+// NewRetention checks the limits that a user has chosen for a history.
+func NewRetention(events, bytes int) (*kvpb.Retention, error) {
+	if events <= 0 || bytes <= 0 {
+		return nil, fmt.Errorf("%w: %d events and %d bytes must be positive", structures.ErrInvalid, events, bytes)
+	}
+	return &kvpb.Retention{Events: uint64(events), Bytes: uint64(bytes)}, nil
+}
 
 // EventType says how a key changed. The numbers are stored.
 type EventType uint8
@@ -28,18 +39,11 @@ type Event struct {
 	bytes         uint32 // of the key and the values; set by History.add
 	Revision      uint64
 	Key           string
-	Before, After *Record
+	Before, After Record
 	order         *keyOrder // of its revision, if it is the event number orderFrom in it; set by History.add
 }
 
 func (e *Event) size() uint64 { return uint64(e.bytes) }
-
-func (r *Record) valueLen() int {
-	if r == nil {
-		return 0
-	}
-	return len(r.Value)
-}
 
 // History holds the events of the latest revisions. It is replicated state, so a watch can resume on any
 // node. Elements are never overwritten: watches and snapshots read a copy of the struct without a lock.
@@ -62,7 +66,7 @@ func (h *History) add(e Event) {
 		// append would add a quarter, and so copy a full history four times while it is replaced once.
 		h.Events, h.dropped = append(make([]Event, 0, len(h.Events)*7/4+1), h.Events...), 0
 	}
-	e.bytes = uint32(len(e.Key) + e.Before.valueLen() + e.After.valueLen())
+	e.bytes = uint32(len(e.Key) + len(e.Before.Value()) + len(e.After.Value()))
 	if h.measure(&e); h.newest.events == orderFrom {
 		e.order = &keyOrder{}
 	}

@@ -41,7 +41,7 @@ type Machine struct {
 type Outcome struct {
 	Applied  bool
 	Revision uint64
-	Previous *Record  // replaced by the last put or delete
+	Previous Record   // replaced by the last put or delete
 	Deleted  int      // by range deletions
 	Refusal  *Refusal // unless Applied
 	Ticket   uint64   // of a command that has reserved, or that a reservation has refused
@@ -64,6 +64,7 @@ func NewMachine() *Machine {
 
 // Apply implements base.Machine.
 func (m *Machine) Apply(c copycat.Commit, command []byte) Outcome {
+	defer m.decoder.release()
 	cmd, err := m.decoder.decode(command)
 	if err != nil {
 		return m.refuse(Refusal{Why: Malformed})
@@ -109,9 +110,12 @@ func (m *Machine) write(c copycat.Commit, cmd *kvpb.Command) Outcome {
 		for _, f := range w.Fences {
 			m.Fences.raise(string(f.Name), f.Token)
 		}
-		switch key := m.Entries.intern(w.Key); w.Type {
+		switch key, old := m.Entries.intern(w.Key); w.Type {
 		case kvpb.Write_PUT:
-			out.Previous = m.put(key, newRecord(revision, c, w), w.KeepTtl)
+			r := NewRecord(metaAfter(old, revision, c, w), w.Value)
+			m.Insert(key, r)
+			m.Publish(Event{Kind: EventPut, Revision: revision, Key: key, Before: old, After: r})
+			out.Previous = old
 		case kvpb.Write_DELETE:
 			out.Previous = m.remove(revision, key, EventDelete)
 		case kvpb.Write_DELETE_RANGE:
@@ -143,41 +147,34 @@ func (m *Machine) removeSpan(revision uint64, span Span) (deleted int) {
 	return deleted
 }
 
-func newRecord(revision uint64, c copycat.Commit, w *kvpb.Write) *Record {
-	r := &Record{Value: w.Value, Revision: revision, Created: revision, Version: 1, Lease: w.Lease}
+// metaAfter returns the Meta of the record with which a put replaces old.
+func metaAfter(old Record, revision uint64, c copycat.Commit, w *kvpb.Write) Meta {
+	next := Meta{Revision: revision, Created: revision, Version: 1, Lease: w.Lease}
 	if w.Ttl > 0 {
-		r.Expires = c.Time.UnixNano() + w.Ttl
+		next.Expires = c.Time.UnixNano() + w.Ttl
 	}
 	if w.Session {
-		r.Session = c.Session
+		next.Session = c.Session
 	}
-	return r
-}
-
-func (m *Machine) put(key string, r *Record, keepTTL bool) (old *Record) {
-	if old = m.Entries.Set(key, r); old != nil {
-		r.Created, r.Version = old.Created, old.Version+1
-		if keepTTL {
-			r.Expires, r.Session, r.Lease = old.Expires, old.Session, old.Lease
+	if old != Absent {
+		last := old.Meta()
+		next.Created, next.Version = last.Created, last.Version+1
+		if w.KeepTtl {
+			next.Expires, next.Session, next.Lease = last.Expires, last.Session, last.Lease
 		}
-		m.untrack(key, old)
 	}
-	m.track(key, r)
-	m.Publish(Event{Kind: EventPut, Revision: r.Revision, Key: key, Before: old, After: r})
-	return old
+	return next
 }
 
 // renew replaces a key's deadline and keeps its revision.
 func (m *Machine) renew(key string, expires int64) {
-	if old := m.Entries.Get(key); old != nil {
-		r := *old
-		r.Expires = expires
-		m.Insert(key, &r)
+	if old := m.Entries.Get(key); old != Absent {
+		m.Insert(key, old.withDeadline(expires))
 	}
 }
 
-func (m *Machine) remove(revision uint64, key string, why EventType) (old *Record) {
-	if old = m.Extract(key); old != nil {
+func (m *Machine) remove(revision uint64, key string, why EventType) (old Record) {
+	if old = m.Extract(key); old != Absent {
 		m.Publish(Event{Kind: why, Revision: revision, Key: key, Before: old})
 	}
 	return old
@@ -193,38 +190,39 @@ func (m *Machine) Publish(e Event) {
 }
 
 // Insert stores a new record as it is, without an event.
-func (m *Machine) Insert(key string, r *Record) {
-	if old := m.Entries.Set(key, r); old != nil {
+func (m *Machine) Insert(key string, r Record) {
+	if old := m.Entries.Set(key, r); old != Absent {
 		m.untrack(key, old)
 	}
 	m.track(key, r)
 }
 
 // Extract removes a key without an event and returns its record, if any.
-func (m *Machine) Extract(key string) *Record {
+func (m *Machine) Extract(key string) Record {
 	old := m.Entries.Delete(key)
-	if old != nil {
+	if old != Absent {
 		m.untrack(key, old)
 	}
 	return old
 }
 
 // track adds an entry to the derived state.
-func (m *Machine) track(key string, r *Record) {
-	r.sum = r.digest(key)
-	m.digest += r.sum
-	m.bytes += r.size(key)
-	m.deadlines.add(r.Expires, key)
-	m.sessions.add(r.Session, key)
-	m.Leases.keys.add(r.Lease, key)
+func (m *Machine) track(key string, r Record) {
+	meta, value := r.Unpack()
+	m.digest += meta.digest(key, value)
+	m.bytes += entrySize(key, value)
+	m.deadlines.add(meta.Expires, key)
+	m.sessions.add(meta.Session, key)
+	m.Leases.keys.add(meta.Lease, key)
 }
 
-func (m *Machine) untrack(key string, r *Record) {
-	m.digest -= r.sum
-	m.bytes -= r.size(key)
-	m.deadlines.remove(r.Expires, key)
-	m.sessions.remove(r.Session, key)
-	m.Leases.keys.remove(r.Lease, key)
+func (m *Machine) untrack(key string, r Record) {
+	meta, value := r.Unpack()
+	m.digest -= meta.digest(key, value)
+	m.bytes -= entrySize(key, value)
+	m.deadlines.remove(meta.Expires, key)
+	m.sessions.remove(meta.Session, key)
+	m.Leases.keys.remove(meta.Lease, key)
 }
 
 // Digest implements base.Machine.

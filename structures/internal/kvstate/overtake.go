@@ -31,7 +31,8 @@ func (m *Machine) urgency(c copycat.Commit, writes []*kvpb.Write) Urgency {
 			continue
 		}
 		noteLease(w.Lease)
-		if old := m.Entries.Get(string(w.Key)); old != nil {
+		if record := m.Entries.Get(string(w.Key)); record != Absent {
+			old := record.Meta()
 			if noteLease(old.Lease); old.Expires != 0 {
 				first = min(first, old.Expires)
 			}

@@ -66,12 +66,7 @@ func (m *Machine) Restore(from *base.Reader) (func(), error) {
 	for entry := range base.Records[kvpb.Entry](from, "entry", header.Entries) {
 		next.Insert(string(entry.Key), LoadRecord(entry))
 	}
-	for e := range base.Records[kvpb.Event](from, "event", header.Events) {
-		next.History.add(Event{
-			Kind: EventType(e.Type), Revision: e.Revision, Key: string(e.Key),
-			Before: LoadRecord(e.Before), After: LoadRecord(e.After),
-		})
-	}
+	next.restoreHistory(from, header.Events)
 	for l := range base.Records[kvpb.Lease](from, "lease", header.Leases) {
 		next.Leases.set(Lease{ID: l.Id, TTL: l.Ttl, Expires: l.Expires, Keeper: copycat.SessionID(l.Keeper), Floor: l.Floor})
 	}
@@ -89,25 +84,28 @@ func (m *Machine) Restore(from *base.Reader) (func(), error) {
 	}, nil
 }
 
-// Store fills e, except its key, and returns it. It returns nil for a nil record.
-func (r *Record) Store(e *kvpb.Entry) *kvpb.Entry {
-	if r == nil {
-		return nil
+// restoreHistory reads the events, after the entries. A snapshot has most records twice: as an event's After, and
+// as the next event's Before or the key's entry. They share memory again, as they did when the events were applied.
+func (m *Machine) restoreHistory(from *base.Reader, events uint64) {
+	lastPut := map[string]cell{}
+	for stored := range base.Records[kvpb.Event](from, "event", events) {
+		key, live := m.Entries.intern(stored.Key)
+		e := Event{Kind: EventType(stored.Type), Revision: stored.Revision, Key: key, Before: LoadRecord(stored.Before), After: LoadRecord(stored.After)}
+		if last, ok := lastPut[key]; ok {
+			e.Key, e.Before = last.key, share(e.Before, last.record)
+		}
+		if e.After != Absent {
+			e.After = share(e.After, live)
+			lastPut[e.Key] = cell{e.Key, e.After}
+		}
+		m.History.add(e)
 	}
-	*e = kvpb.Entry{
-		Key: e.Key, Value: r.Value, Revision: r.Revision, CreateRevision: r.Created, Version: r.Version,
-		Expires: r.Expires, Session: uint64(r.Session), Lease: r.Lease,
-	}
-	return e
 }
 
-// LoadRecord reverses [Record.Store].
-func LoadRecord(e *kvpb.Entry) *Record {
-	if e == nil {
-		return nil
+// share returns r, in the memory of other if the two are equal.
+func share(r, other Record) Record {
+	if r == other {
+		return other
 	}
-	return &Record{
-		Value: e.Value, Revision: e.Revision, Created: e.CreateRevision, Version: e.Version,
-		Expires: e.Expires, Session: copycat.SessionID(e.Session), Lease: e.Lease,
-	}
+	return r
 }

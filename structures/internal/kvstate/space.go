@@ -10,14 +10,14 @@ import (
 // keepDeleted is how many bytes of deleted entries an idle history keeps after a purge.
 const keepDeleted = 1 << 20
 
-func (r *Record) size(key string) int64 { return int64(len(key) + len(r.Value) + base.RecordOverhead) }
+func entrySize(key, value string) int64 { return int64(len(key) + len(value) + base.RecordOverhead) }
 
 // deleted returns the bytes of the entry that the event has removed, if any.
 func (e *Event) deleted() int64 {
-	if e.Before == nil || e.After != nil {
+	if e.Before == Absent || e.After != Absent {
 		return 0
 	}
-	return e.Before.size(e.Key)
+	return entrySize(e.Key, e.Before.Value())
 }
 
 // Size estimates the snapshot.

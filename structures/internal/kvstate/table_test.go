@@ -9,19 +9,41 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
+// collidingKeys returns n keys, in pairs with the same hash.
+func collidingKeys(n int) (keys []string) {
+	seen := map[uint32]int{}
+	for i := 0; len(keys) < n; i++ {
+		hash := hashKey(strconv.Itoa(i))
+		if other, ok := seen[hash]; ok {
+			keys = append(keys, strconv.Itoa(other), strconv.Itoa(i))
+		}
+		seen[hash] = i
+	}
+	return keys
+}
+
 // A table overwrites cells in place and indexes them twice. No clone may see that, and both indexes must agree.
 func TestTablesAndClonesAreIndependent(t *testing.T) {
 	t.Parallel()
 	type pair struct {
 		table Table
-		model map[string]*Record
+		model map[string]Record
+	}
+	keys := collidingKeys(8)
+	for i := range 42 {
+		keys = append(keys, strconv.Itoa(i))
 	}
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		pairs := []pair{{newTable(), map[string]*Record{}}}
+		pairs := []pair{{newTable(), map[string]Record{}}}
 		for step := range 2000 {
-			p, key := pairs[random.IntN(2)*random.IntN(len(pairs))], strconv.Itoa(random.IntN(50))
+			p, key := pairs[random.IntN(2)*random.IntN(len(pairs))], keys[random.IntN(len(keys))]
 			modelrig.Equal(t, p.table.Get(key) == p.model[key], true)
+			if p.table.lookup != nil {
+				_, r := p.table.intern([]byte(key))
+				modelrig.Equal(t, r, p.model[key])
+				modelrig.Equal(t, p.table.lookup.len(), len(p.model))
+			}
 			switch purging := step/500%2 == 1; {
 			case random.IntN(100) == 0:
 				pairs = append(pairs, pair{p.table.Clone(), maps.Clone(p.model)})
@@ -29,7 +51,7 @@ func TestTablesAndClonesAreIndependent(t *testing.T) {
 				modelrig.Equal(t, p.table.Delete(key) == p.model[key], true)
 				delete(p.model, key)
 			default:
-				r := new(Record)
+				r := NewRecord(Meta{Revision: uint64(max(0, step-random.IntN(100)))}, []byte(strconv.Itoa(step))) // a moved key has any revision
 				modelrig.Equal(t, p.table.Set(key, r) == p.model[key], true)
 				p.model[key] = r
 			}

@@ -39,8 +39,7 @@ func (m *Machine) awaitsHold(w *pb.Write) bool {
 		return false
 	}
 	held := func(key []byte) bool {
-		r := m.data.Entries.Get(string(key))
-		return r != nil && r.Session != 0
+		return m.data.Entries.Get(string(key)).Meta().Session != 0
 	}
 	awaits := func(key []byte) bool {
 		return held(key) && !slices.ContainsFunc(w.Writes, func(put *kvpb.Write) bool { return put.Ttl > 0 && bytes.Equal(put.Key, key) })

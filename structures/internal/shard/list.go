@@ -16,9 +16,13 @@ import (
 func (m *Machine) List(prefix, after string, limit int) *pb.Response {
 	start := max(prefix, after+"\x00")
 	var entries []*kvpb.Entry
+	copied := 0 // bytes of values, less the last entry, which may only show that there are more
 	for key, record := range m.data.Entries.Ascend(kvstate.Span{Start: start}) {
-		if len(entries) > limit || !strings.HasPrefix(key, prefix) {
+		if len(entries) > limit || copied >= maxResponseBytes || !strings.HasPrefix(key, prefix) {
 			break
+		}
+		if n := len(entries); n > 0 {
+			copied += len(entries[n-1].Value)
 		}
 		entries = append(entries, record.Store(&kvpb.Entry{Key: []byte(key)}))
 	}

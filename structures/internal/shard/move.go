@@ -63,7 +63,7 @@ func (m *Machine) nextSegment(maxKeys, maxBytes int) (keys []placed, end uint64)
 		}
 		last, scanned = p.point, scanned+1
 		if m.owes(p.point) {
-			keys, size = append(keys, p), size+len(p.key)+len(m.data.Entries.Get(p.key).Value)
+			keys, size = append(keys, p), size+len(p.key)+len(m.data.Entries.Get(p.key).Value())
 		}
 		return true
 	})

@@ -39,11 +39,11 @@ func (m *Machine) Settled(n uint32) bool {
 	return m.progress.Layout >= n && (len(m.received) == 0 || slices.Min(m.received) == shardset.EndPoint)
 }
 
-// Get answers with the key's entry, if there is one. As in all responses, values are shared and read-only.
+// Get answers with the key's entry, if there is one.
 func (m *Machine) Get(key []byte) *pb.Response {
 	name := string(key)
 	r := &pb.Response{Code: m.locate(shardset.Point(name))}
-	if record := m.data.Entries.Get(name); record != nil {
+	if record := m.data.Entries.Get(name); record != kvstate.Absent {
 		r.Entries = []*kvpb.Entry{record.Store(&kvpb.Entry{Key: key})}
 	}
 	if slices.ContainsFunc(r.Entries, isHeld) {

@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
 // Outcome is the result of a command.
@@ -63,9 +64,9 @@ func (m *Machine) write(c copycat.Commit, w *pb.Write) Outcome {
 		return Outcome{Code: pb.Code_MOVING}
 	}
 	r := pb.Receipt{Point: point, Token: w.Token, Fingerprint: w.Fingerprint, Conflict: true}
-	if !slices.ContainsFunc(w.Existing, func(key []byte) bool { return m.data.Entries.Get(string(key)) == nil }) {
+	if !slices.ContainsFunc(w.Existing, func(key []byte) bool { return m.data.Entries.Get(string(key)) == kvstate.Absent }) {
 		out := m.data.Execute(c, &kvpb.Command{Writes: w.Writes, Keys: w.Revisions})
-		r.Conflict, r.Revision, r.Existed = !out.Applied, out.Revision, out.Previous != nil
+		r.Conflict, r.Revision, r.Existed = !out.Applied, out.Revision, out.Previous != kvstate.Absent
 	}
 	if w.Token != 0 {
 		m.receipts.add(new(r))
