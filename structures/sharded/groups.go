@@ -22,6 +22,7 @@ func (m *member) createShards(ctx context.Context, cc copycat.CopyCat, placement
 	if err := m.handle.Sync(ctx, nil); err != nil || m.state.Current().Initial != 0 {
 		return mapError(err)
 	}
+	m.creating = true
 	if err := n.Groups().DeleteStale(ctx, *copycat.NamedID(m.name), m.name); err != nil {
 		return err
 	}

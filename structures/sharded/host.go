@@ -99,10 +99,15 @@ func (h *host) subscribe(ctx context.Context, index uint32, rt *router) (err err
 	if cfg.Subscribe, err = h.member.shardOptions(); err != nil {
 		return err
 	}
+	history, err := h.historyOf(ctx, index, rt)
+	if err != nil {
+		return err
+	}
 	r := &replica{
 		cc: h.cc, id: copycat.NamedID(cfg.Name), server: &h.member.self,
 		state: shard.New(index, h.member.state.Current().Initial), wake: base.NewWakeup(),
 	}
+	r.state.InitHistory(history)
 	if r.handle, err = base.Open(ctx, h.cc, cfg, r.state); err != nil {
 		return err
 	}

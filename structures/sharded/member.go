@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/crypt/keys"
+	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/structures"
@@ -33,6 +34,9 @@ type member struct {
 	stale   bool             // it was opened under copycat.AllowStale
 	wake    base.Wakeup      // the server has something new to report
 
+	history  *kvpb.Retention // see WithHistory
+	creating bool            // the store did not exist when this server opened it
+
 	rebuilds rebuilds
 	rebuilt  base.Wakeup // the server has met a rebuilt shard
 
@@ -42,6 +46,7 @@ type member struct {
 func openMember(ctx context.Context, cc copycat.CopyCat, name string, o options) (*member, error) {
 	m := &member{name: name, alias: shardset.Alias(*copycat.NamedID(name)), shards: uint32(o.shards), wake: base.NewWakeup(), rebuilt: base.NewWakeup(), ring: o.keyring}
 	cfg := base.Config{Format: shardmap.Format, Name: name, Placement: o.Placement, SessionTTL: sessionTTL, Level: copycat.LocalRead}
+	m.history = o.history
 	m.rotation = newRotation(cc, name, o.keyring)
 	err := m.refuseBeforeCreation(ctx, cc)
 	if err != nil {

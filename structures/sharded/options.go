@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
@@ -32,12 +33,24 @@ type options struct {
 	shards        int
 	takeoverAfter time.Duration
 	keyring       *copycat.Keyring
-	keyed         bool // WithKeyring was given
+	keyed         bool            // WithKeyring was given
+	history       *kvpb.Retention // nil: the default
+	historyErr    error           // why the arguments of WithHistory are invalid
 }
 
 // WithShards sets the number of shards if Open creates the store: 16 by default. With 0, Open waits for
 // another server to create it.
 func WithShards(n int) Option { return func(o *options) { o.shards = n } }
+
+// WithHistory sets, if Open creates the store, how many events each shard retains for watches and how many bytes
+// of keys and values they may hold. Both must be positive. The default is 32,768 events and 16 MiB for each shard,
+// and only under the default does a purge shorten the history. Shards that are added later inherit the limits.
+//
+// The Open that creates the store waits until all shards have the limits. Give the same option to every server
+// that may open the store before then.
+func WithHistory(events, bytes int) Option {
+	return func(o *options) { o.history, o.historyErr = kvstate.NewRetention(events, bytes) }
+}
 
 // WithTakeoverAfter sets how long this server may be down before others take over its shards: 10 s by
 // default. The shards' other owners serve them meanwhile.
@@ -61,6 +74,9 @@ func newOptions(opts []Option) (options, error) {
 	o, err := base.ApplyOptions(options{shards: defaultShards, takeoverAfter: defaultTakeoverAfter}, opts)
 	if err != nil {
 		return o, err
+	}
+	if o.historyErr != nil {
+		return o, fmt.Errorf("history: %w", o.historyErr)
 	}
 	if o.takeoverAfter <= 0 || o.takeoverAfter > maxTakeoverAfter {
 		return o, fmt.Errorf("%w: takeover delay %v must be positive and at most a year", structures.ErrInvalid, o.takeoverAfter)

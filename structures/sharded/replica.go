@@ -99,7 +99,7 @@ func (r *replica) answer(ctx context.Context, req *pb.Request) (resp *pb.Respons
 		upgraded := req.Upgrade && r.upgrade(ctx)
 		err = r.handle.Read(ctx, nil, func() { r.state.NoteWatcher(); head(); resp.Upgraded = upgraded })
 	case pb.Request_STATUS:
-		if err = r.handle.View(head); err == nil {
+		if err = r.handle.View(func() { head(); resp.History = r.state.HistoryLimits() }); err == nil {
 			resp.Group = r.refresh()
 		}
 	default:

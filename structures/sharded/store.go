@@ -74,6 +74,9 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 		s.member.awaitName(ctx)
 		err = s.member.audit(ctx, s.router)
 	}
+	if err == nil {
+		err = s.member.awaitHistory(ctx, s.router)
+	}
 	if err != nil {
 		err = cmp.Or(context.Cause(s.ctx), err)
 		_ = s.Close(ctx) // finishes in the background if ctx has ended
