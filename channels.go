@@ -169,13 +169,14 @@ func (c *Channels) Position() Position { return c.sub.Position() }
 func (c *Channels) Done() <-chan struct{} { return c.sub.Done() }
 
 // Err returns nil until Done is closed, and then the cause: ErrClosed after Unsubscribe or Shutdown, or another
-// error, such as ErrDeleted.
-func (c *Channels) Err() error { return c.sub.Err() }
+// error, such as ErrDeleted. If Unsubscribe has abandoned a stalled loop, the error also matches ErrSlowConsumer.
+func (c *Channels) Err() error { return c.handle.ExplainEnd(c.sub.Err()) }
 
 // Unsubscribe refuses further changes, and waits until the earlier ones, including those in the propose channel, are
 // confirmed or reported. Keep the loop running until Commits closes.
 //
-// If ctx ends first, the error is that of ctx. The subscription goes on for at most three seconds, and then ends as at
-// Shutdown, which needs no running loop: Errors reports each pending change, and the copy may lack committed changes.
-// Another call within that time waits anew. A later one returns the same error.
+// If ctx ends first, the error is that of ctx. The subscription continues to settle those changes, unless the loop
+// stalls: it has unconfirmed changes, and neither receives nor confirms one for three seconds. The subscription then ends
+// as at Shutdown: Errors reports each pending change, the copy may lack committed changes, and Err says so.
+// Another call before that waits anew. A later one returns the same error.
 func (c *Channels) Unsubscribe(ctx context.Context) error { return c.handle.Unsubscribe(ctx) }

@@ -58,12 +58,39 @@ func TestChannelsUnsubscribeNeedsNoLoopAfterItsContext(t *testing.T) {
 		}
 		rig.Equal(t, failed, 3)
 		rig.Is(t, a.Err(), copycat.ErrClosed)
+		rig.Is(t, a.Err(), copycat.ErrSlowConsumer)
 		rig.Is(t, a.Unsubscribe(ctx), context.DeadlineExceeded)
 
 		c.Heal()
 		time.Sleep(5 * time.Second)
 		st, _ := c.Node(0).DataStructureStatus(textID)
 		rig.Equal(t, st.Sessions, 0)
+	})
+}
+
+func TestChannelsUnsubscribeAbandonsOnlyAStalledLoop(t *testing.T) {
+	const changes = 5
+	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		a := rig.Must(openText(ctx, c.Node(0)))(t)
+		a.Proposals() <- []byte("a")
+		<-a.Commits()
+		a.Applied()
+		c.Isolate(0)
+		for range changes {
+			a.Proposals() <- []byte("b")
+		}
+		rig.Is(t, a.Unsubscribe(forASecond(t)), context.DeadlineExceeded)
+		time.Sleep(5 * time.Second) // waiting for a quorum is not a stall
+		rig.Is(t, a.Err(), nil)
+		c.Heal()
+		for range changes - 1 { // neither is a slow loop
+			rig.Equal(t, string(<-a.Commits()), "b")
+			time.Sleep(2 * time.Second)
+			rig.Is(t, a.Err(), nil)
+			a.Applied()
+		}
+		time.Sleep(4 * time.Second)
+		rig.Is(t, a.Err(), copycat.ErrSlowConsumer)
 	})
 }
 

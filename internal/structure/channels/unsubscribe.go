@@ -2,13 +2,20 @@ package channels
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
+
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// unsubscribeLimit is how long a subscription goes on after the context of Unsubscribe has ended. A loop that still runs
-// can settle the pending changes meanwhile. For a loop that has stopped, the subscription would wait forever.
-const unsubscribeLimit = 3 * time.Second
+const (
+	// stallLimit is how long a loop with unconfirmed changes may make no progress after the context of Unsubscribe has
+	// ended. For a loop that has stopped, the subscription would wait forever.
+	stallLimit = 3 * time.Second
+	// stallCheck is how often its progress is looked at.
+	stallCheck = stallLimit / 12
+)
 
 // Unsubscribe implements copycat.Channels.Unsubscribe.
 func (h *Handle) Unsubscribe(ctx context.Context) error {
@@ -22,22 +29,20 @@ func (h *Handle) Unsubscribe(ctx context.Context) error {
 	if err == nil {
 		<-h.closed // nothing waits for the program any more
 	}
-	h.leaving.end(err, h.abandonIfOpen)
+	h.leaving.end(err, h)
 	return err
 }
 
-// abandonIfOpen ends the subscription without the loop, and reports whether it had not ended by itself.
-func (h *Handle) abandonIfOpen() bool {
-	select {
-	case <-h.sub.Done():
-		return false
-	default:
-		h.Abandon(h.sub)
-		return true
+// ExplainEnd adds to the cause of the subscription's end that its loop was abandoned, if it was. cause may be nil.
+func (h *Handle) ExplainEnd(cause error) error {
+	if cause == nil || !h.leaving.isAbandoned() {
+		return cause
 	}
+	return fmt.Errorf("%w: %w: the loop made no progress for %s after Unsubscribe and was abandoned, so the copy may lack committed changes",
+		cause, raftgroup.ErrSlowConsumer, stallLimit)
 }
 
-// unsubscribeCalls abandons a subscription once no call of Unsubscribe has waited for it for unsubscribeLimit.
+// unsubscribeCalls abandons a subscription whose loop stalls while no call of Unsubscribe waits for it.
 type unsubscribeCalls struct {
 	mu        sync.Mutex
 	begun     int
@@ -56,19 +61,38 @@ func (u *unsubscribeCalls) begin() error {
 	return u.abandoned
 }
 
-// end takes the result of a call that has begun. abandon must not block.
-func (u *unsubscribeCalls) end(err error, abandon func() bool) {
+func (u *unsubscribeCalls) isAbandoned() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.abandoned != nil
+}
+
+// end takes the result of a call that has begun. After an error it watches the loop, until the subscription ends or
+// the next call begins.
+func (u *unsubscribeCalls) end(err error, h *Handle) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.waiting--; err == nil || u.waiting > 0 {
 		return
 	}
-	last := u.begun
-	time.AfterFunc(unsubscribeLimit, func() {
+	call, seen, stalledFor := u.begun, h.Progress(), time.Duration(0)
+	var watch *time.Timer
+	watch = time.AfterFunc(stallCheck, func() {
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		if u.begun == last && abandon() {
-			u.abandoned = err
+		if u.begun != call || h.sub.Err() != nil {
+			return
 		}
+		stalledFor += stallCheck
+		// A loop that has confirmed everything is waiting for the group, for example for a quorum.
+		if now := h.Progress(); now != seen || now.Confirmed == now.Sent {
+			seen, stalledFor = now, 0
+		}
+		if stalledFor < stallLimit {
+			watch.Reset(stallCheck)
+			return
+		}
+		u.abandoned = err
+		h.Abandon(h.sub)
 	})
 }
