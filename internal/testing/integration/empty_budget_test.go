@@ -55,7 +55,7 @@ func TestEmptySnapshotWaitsForADeploy(t *testing.T) {
 					}
 					c.Crash(1)
 					last := c.status(0).Snapshot
-					writer.write(100, 1)
+					writer.write(100, 120<<10)
 					if time.Sleep(10 * time.Minute); c.status(0).Snapshot != last {
 						c.t.Fatal("an empty snapshot has replaced the log")
 					}
@@ -113,7 +113,7 @@ func TestEmptySnapshotFollowsBytesAfterAnHour(t *testing.T) {
 	})
 }
 
-func TestEmptySnapshotOfAStreamWaitsForAShortLogOnly(t *testing.T) {
+func TestEmptySnapshotOfAStreamWaitsForAnHourAtMost(t *testing.T) {
 	long.Only(t)
 	for name, event := range map[string]func(countingCluster){
 		"a job has ended": func(c countingCluster) {
@@ -138,7 +138,7 @@ func TestEmptySnapshotOfAStreamWaitsForAShortLogOnly(t *testing.T) {
 				writer := c.subscribe(0, &countingReader{stub: true})
 				writer.write(9, 1<<20)
 				writer.write(50, 1)
-				c.awaitSnapshotOf(61, time.Minute)
+				c.awaitSnapshotOf(61, map[string]time.Duration{"a job has ended": 61 * time.Minute, "restored": time.Minute}[name])
 			})
 		})
 	}

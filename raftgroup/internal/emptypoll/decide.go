@@ -14,9 +14,9 @@ const (
 	// silentLogLimit is how much log waits for a running subscriber of a stream that does not answer.
 	silentLogLimit = 64 << 20
 
-	// maxWait, and one of the two sizes of the log, bound the wait for absent subscribers. The package comment has the table.
-	maxWait                     = time.Hour
-	longLogLimit, shortLogLimit = 512 << 20, 8 << 20
+	// maxWait and absentLogLimit bound the wait for absent subscribers.
+	maxWait        = time.Hour
+	absentLogLimit = 512 << 20
 )
 
 // Content says what a group's last snapshot holds.
@@ -112,14 +112,17 @@ func (t *Tally) awaitsAbsent(f Facts) bool {
 	hasAbsent := slices.ContainsFunc(f.Others, func(s Subscriber) bool {
 		return f.isAbsent(s) && t.answers[s.Session].index != f.Index
 	})
-	hasLost := hasAbsent || f.isRecent(t.lastExpired)
 	switch {
+	case !f.affords(absentLogLimit):
+		return false
+	case hasAbsent || f.isRecent(t.lastExpired):
+		return true
+	case f.Urgent:
+		return false
 	case f.Last == WasEmpty:
-		return (hasLost || !f.Urgent && f.isRecent(t.lastExit)) && f.affords(shortLogLimit)
-	case hasLost, f.Last == HadBytes && !f.Urgent:
-		return f.affords(longLogLimit)
+		return f.isRecent(t.lastExit)
 	}
-	return !f.Urgent && f.isRecent(t.lastUnknown) && f.affords(shortLogLimit)
+	return f.Last == HadBytes || f.isRecent(t.lastUnknown)
 }
 
 // isRecent reports whether a subscriber that has gone may still return. It no longer counts after an empty snapshot

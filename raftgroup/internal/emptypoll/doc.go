@@ -14,15 +14,14 @@
 // # Subscribers that cannot answer
 //
 // The only copy may belong to a program that is being deployed, has crashed or is cut off. So an empty snapshot also
-// waits for subscribers that are absent. The last snapshot decides for whom, and for how much log:
+// waits for subscribers that are absent. The last snapshot decides for whom:
 //
-//	last snapshot or base   waits                                        for at most
-//	had bytes               always                                       512 MiB
-//	does not exist          for subscribers that are down or expired     512 MiB
-//	                        for subscribers that have unsubscribed       8 MiB
-//	was empty               for all of those, and any with a full disk   8 MiB
+//	last snapshot or base   waits
+//	had bytes               always
+//	does not exist          for subscribers that are down, have expired or have unsubscribed
+//	was empty               for all of those, and any with a full disk
 //
-// The wait also ends when the disk is short, and an hour after the first result that was held back. A later exit does not
+// The wait ends at 512 MiB of log, when the disk is short, or an hour after the first result that was held back. A later exit does not
 // renew that hour, except that of a subscriber which has left a poll unanswered. A subscriber without a provider never counts.
 //
 // The answers travel in the log, but are not part of the applied state. A replica that has missed some asks again.

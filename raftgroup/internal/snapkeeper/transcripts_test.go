@@ -166,16 +166,18 @@ func (s transcript) compactStream() snapshot.Ref {
 	return ref
 }
 
-// A job's session expires. The stream waits for it for 8 MiB, and not again after that.
+// A job's session expires. The stream waits for it for 512 MiB, and not again after that.
 func TestJobsExitDelaysAStreamOnce(t *testing.T) {
 	s := newTranscript(t, 1)
 	last := s.compactStream()
 	s.empties.SessionEnded(s.apply(grouplog.KindSessionExpire, &grouppb.SessionExpire{Session: 3}), s.now)
+	for range 127 {
+		s.write()
+	}
 	s.expect(s.reviewEmpty(last), "")
 	s.write()
-	s.write()
-	s.expect(s.reviewEmpty(last), "announce 11")
-	s.expect(s.reviewEmpty(s.compactStream()), "announce 14")
+	s.expect(s.reviewEmpty(last), "announce 137")
+	s.expect(s.reviewEmpty(s.compactStream()), "announce 140")
 }
 
 // After an upgrade, only the file shows that the structure is a stream. A publisher that never reads cannot answer.
