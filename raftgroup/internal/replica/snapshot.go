@@ -85,10 +85,12 @@ func (g *Replica) followSignal(signal snapkeeper.Signal) {
 	case snapkeeper.AskVotersToFetch:
 		g.askVotersToFetch()
 	case snapkeeper.WantSnapshot:
+		g.leader.requests.Suggest()
+	case snapkeeper.NeedSnapshot:
 		g.leader.requests.Want()
 	case snapkeeper.RequestShared:
 		if producer, ok := g.leader.maker(g, g.host.LiveNodes(), snapkeeper.Turn{}); ok {
-			proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer, Required: true})
+			proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer, Attempt: g.store.refusals.Attempt(), Required: true})
 		}
 	}
 }

@@ -23,6 +23,7 @@ const (
 	WatchSpace                         // call TakeNewest when the node can no longer afford a long log
 	AskVotersToFetch                   // have the other voters take the newest snapshot
 	WantSnapshot                       // if this replica leads, request a snapshot although none is due
+	NeedSnapshot                       // the same, even from an incomplete copy
 	RequestShared                      // request a snapshot that every replica takes
 )
 

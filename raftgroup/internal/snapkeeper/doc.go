@@ -10,7 +10,7 @@
 //   - lost.go: replacing a lost file, and keeping a spare.
 //   - made.go: announcing a snapshot that was made here. Packages emptypoll and digestvote can hold it back.
 //   - requests.go and producer.go: when a leader requests a snapshot, and from which session.
-//   - refusals.go: which session is asked after a refusal, and when an incomplete copy must produce the snapshot.
+//   - refusals.go and lastresort.go: which session is asked after a refusal, and when an incomplete copy must produce the snapshot.
 //   - reclaim.go: when a subscriber's replica requests one itself, and when a busy group postpones one.
 //   - empties.go: what the log says of subscribers without state.
 //

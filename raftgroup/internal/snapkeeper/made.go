@@ -111,6 +111,11 @@ type Subscriber struct {
 // Review proposes the announcement, until the log has it or a newer one.
 func (k *Keeper) Review(f Facts, r Review) []Action {
 	e := event{Keeper: k, Facts: f}
+	if k.made.ref.Index <= f.Refusals.voidUpTo {
+		e.do(Warn{Message: "snapshot discarded: the last resort is no longer needed", Index: k.made.ref.Index})
+		e.dropMade()
+		return e.actions
+	}
 	if k.made.state == madeEmpty && !e.confirmEmpty(&r) {
 		return e.actions
 	}

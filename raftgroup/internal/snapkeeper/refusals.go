@@ -13,23 +13,12 @@ import (
 // A subscriber that fails to produce a snapshot, or declines because its copy is incomplete, commits a refusal.
 // The request then goes to the other subscribers in turn. Such a round keeps its attempt number, so the leader's
 // pause doubles for each round and not for each subscriber.
-//
-// An incomplete copy produces a snapshot only as the last resort: the group is under pressure, and no subscriber
-// that may have the whole state is left to ask.
-
-const (
-	// declineLogLimit is the size of the log that puts a group under pressure.
-	declineLogLimit = 512 << 20
-	// negligibleBytes is the size of a snapshot and log below which a short disk puts no pressure on a group.
-	negligibleBytes = 1 << 20
-	// silenceLimit is how long a subscriber that was asked, and does not answer, holds back the last resort.
-	silenceLimit = 10 * time.Minute
-)
 
 // Refusals follows the requests and refusals in the log since the last snapshot. They are not part of the applied state.
 // Unlike a Keeper, it must outlast a quiesced period. The zero value has seen none.
 type Refusals struct {
-	search *search // nil while no snapshot is requested
+	search   *search // nil while no snapshot is requested
+	voidUpTo uint64  // index of the newest last resort that another snapshot has made unnecessary
 }
 
 // search is the search for the producer of one snapshot.
@@ -39,8 +28,9 @@ type search struct {
 	last       grouppb.SnapshotRefusal // of the newest request that was refused
 	lastResort uint64                  // index of the newest request of that kind
 	pressedAt  uint64                  // the first index after this replica noticed the pressure; 0: there is none
-	changedAt  time.Time               // when the last request or refusal was applied
-	proposedAt time.Time               // when Continue has proposed a request since then
+	wait       wait
+	changedAt  time.Time // when the last request or refusal was applied
+	proposedAt time.Time // when Continue has proposed a request since then
 }
 
 // round is a series of requests with one attempt number.
@@ -53,9 +43,8 @@ type round struct {
 
 // response is what one session has made of its requests.
 type response struct {
-	asked, refused uint64    // the indexes of the newest such requests
-	incomplete     bool      // the reason of that refusal
-	silentSince    time.Time // of its oldest request without an answer
+	asked, refused uint64 // the indexes of the newest such requests
+	incomplete     bool   // the reason of that refusal
 }
 
 // Requested follows an applied request for a snapshot, or a refusal.
@@ -76,17 +65,20 @@ func (rs *Refusals) Requested(st *grouplog.State, o *grouplog.Outcome, now time.
 	if isRefusal {
 		s.noteRefusal(*o.Refusal)
 	} else {
-		s.noteRequest(o, now)
+		s.noteRequest(o)
+	}
+	if o.LastResort && s.last.Index == 0 { // an announcement has overtaken it
+		rs.voidUpTo = o.Index
 	}
 }
 
-func (s *search) noteRequest(o *grouplog.Outcome, now time.Time) {
+func (s *search) noteRequest(o *grouplog.Outcome) {
 	r := s.sessions[o.Session]
-	r.asked, r.silentSince = o.Index, cmp.Or(r.silentSince, now)
+	r.asked = o.Index
 	s.sessions[o.Session] = r
 	s.round.required = s.round.required || o.Required && !o.Dispensable
 	if o.LastResort {
-		s.lastResort = o.Index
+		s.lastResort, s.wait = o.Index, wait{}
 	}
 }
 
@@ -99,12 +91,24 @@ func (s *search) noteRefusal(refusal grouppb.SnapshotRefusal) {
 	}
 }
 
-// Announced follows an applied announcement.
-func (rs *Refusals) Announced() { rs.search = nil }
+// Announced follows an applied announcement. That of a slow producer may come after a request for the last resort.
+func (rs *Refusals) Announced() {
+	if rs.search != nil {
+		*rs = Refusals{voidUpTo: max(rs.voidUpTo, rs.search.lastResort)}
+	}
+}
 
 // IsRefused reports whether the producer of the pending request has refused it. st may be nil.
 func (rs *Refusals) IsRefused(st *grouplog.State) bool {
 	return rs.LastRefuser(st) != 0 && rs.search.last.Index == st.Request.Index
+}
+
+// Attempt returns the attempt number with which a request stays in the current round.
+func (rs *Refusals) Attempt() uint32 {
+	if rs.search == nil {
+		return 0
+	}
+	return rs.search.round.attempt
 }
 
 // mayRequire reports whether the pending request is refused, in a round that does not know that a member needs the snapshot.
@@ -144,78 +148,32 @@ func (rs *Refusals) IsRoundOver(f Facts, c Candidates) bool {
 	return rs.IsRefused(f.State) && rs.next(f, c) == nil
 }
 
-// NotePressure has the subscribers asked again when the group comes under pressure. It does so once in a round,
-// because a snapshot that fails can itself make the disk short for a moment. It needs a LastRefuser.
-func (rs *Refusals) NotePressure(f Facts, c Candidates) {
-	switch s := rs.search; {
-	case s.isPressed(f, c):
-		s.pressedAt = cmp.Or(s.pressedAt, f.State.Index+1)
-	case s.pressedAt <= s.round.first:
-		s.pressedAt = 0
-	}
-}
-
-// IsPressed reports whether a request for the last resort may follow.
-func (rs *Refusals) IsPressed(f Facts, c Candidates) bool {
-	return rs.search != nil && rs.search.isPressed(f, c)
-}
-
-// IsLastResort reports whether the request at an index is the newest one that an incomplete copy must serve.
-func (rs *Refusals) IsLastResort(index uint64) bool {
-	return rs.search != nil && rs.search.lastResort == index
-}
-
-// isPressed reports whether the group cannot continue without a snapshot.
-func (s *search) isPressed(f Facts, c Candidates) bool {
-	st := f.State
-	if s.round.required || st.IsRotationPending() || st.StoredBytes()-st.Announced.Ref.Size >= declineLogLimit {
-		return true
-	}
-	if st.StoredBytes() < negligibleBytes {
-		return false
-	}
-	// A subscriber whose own disk is full may have the whole state, and the group continues without its node.
-	holdsState := func(session *grouplog.Session) bool { return c.IsFull(session.Node) && s.mayHaveState(session.ID, c) }
-	return (f.Shortage || f.isDiskShort()) && !slices.ContainsFunc(trustedSessions(st), holdsState)
-}
-
-func (s *search) mayHaveState(session uint64, c Candidates) bool {
-	return !s.sessions[session].incomplete && !c.Empties.tally.WasEmpty(session)
-}
-
 // next returns the request that continues the round, or nil.
 func (rs *Refusals) next(f Facts, c Candidates) *grouppb.SnapshotRequest {
 	s, st := rs.search, f.State
 	sessions, isRefused := trustedSessions(st), rs.IsRefused(st)
 	request := &grouppb.SnapshotRequest{Attempt: st.Request.Attempt}
-	isProducing := rs.IsLastResort(st.Request.Index) && !isRefused
-	if !isProducing && s.needsLastResort(f, c, sessions) {
+	if rs.IsLastResort(st.Request.Index) && !isRefused {
+		return nil
+	}
+	if s.needsLastResort(f, c, sessions) {
 		if request.Session = s.choose(f, c, sessions, func(r response) bool { return r.incomplete }); request.Session != 0 {
 			request.LastResortAt = st.Index
 			return request
 		}
 	}
-	if !isRefused {
+	isPassedOver := s.wait.total > 0 && f.Now.Sub(s.changedAt) >= answerTime
+	if !isRefused && !isPassedOver {
 		return nil
 	}
 	request.Session = s.choose(f, c, sessions, func(r response) bool {
-		return r.asked < s.round.first || r.asked < s.pressedAt && !r.incomplete
+		isOwedARequest := r.asked < s.pressedAt && !r.incomplete
+		return isOwedARequest || isRefused && r.asked < s.round.first
 	})
 	if request.Session == 0 {
 		return nil
 	}
 	return request
-}
-
-// needsLastResort reports whether the group is under pressure, and every subscriber that may have the whole state has
-// refused since then. A subscriber that is down counts until its session expires.
-func (s *search) needsLastResort(f Facts, c Candidates, sessions []*grouplog.Session) bool {
-	return s.pressedAt != 0 && s.isPressed(f, c) && !slices.ContainsFunc(sessions, func(session *grouplog.Session) bool {
-		r := s.sessions[session.ID]
-		isSilent := !r.silentSince.IsZero() && f.Now.Sub(r.silentSince) >= silenceLimit
-		hasRefused := r.refused >= max(s.pressedAt, r.asked)
-		return s.mayHaveState(session.ID, c) && !hasRefused && !isSilent
-	})
 }
 
 // choose returns the eligible session that was asked least recently, or 0. That order keeps a session that never

@@ -1,12 +1,16 @@
 package snapkeeper
 
 import (
+	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
 )
 
 // decline has the producer of the pending request refuse it, because its copy is incomplete.
@@ -107,7 +111,7 @@ func TestSilentSessionDoesNotHideTheNextOne(t *testing.T) {
 	s.beginAttempt(1)
 	s.decline()
 	s.expectNext("ask 3")
-	s.check(s.end().Request.Attempt == 1, "the round keeps its attempt number")
+	s.check(s.end().Request.Attempt == 1 && s.refusals.Attempt() == 1, "the round keeps its attempt number")
 }
 
 func TestDelayedRefusalCountsOnlyForItsOwnRequest(t *testing.T) {
@@ -264,4 +268,73 @@ func TestDelayedLastResort(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSilenceCountsOnlyUnderPressureAndALeader(t *testing.T) {
+	s := newScript(t, "aa", 1)
+	s.playRound(s.decline, func() {})
+	s.expect(s.continueAfter(time.Hour), "")
+	s.isRotating = true
+	s.expectNext("")
+	s.expectNext("ask 2")
+	s.isLeaderless = true
+	s.continueAfter(time.Hour)
+	s.isLeaderless = false
+	s.expectNext("")
+}
+
+func TestSilentSessionHidesNoOtherFromTheLastResort(t *testing.T) {
+	s := newScript(t, "aaa", 1)
+	s.isRotating = true
+	s.playRound(s.decline, func() {})
+	s.expect(s.continueAfter(answerTime), "ask 3")
+}
+
+func TestRestartsDoNotRenewTheWaitOfTheLastResort(t *testing.T) {
+	s := newScript(t, "aa", 1)
+	s.isRotating = true
+	s.playRound(s.decline, func() {})
+	s.expect(s.continueAfter(9*time.Minute), "")
+	s.unsubscribe(2)
+	s.expectNext(fmt.Sprint("ask ", s.subscribe(2)))
+	s.expect(s.continueAfter(time.Minute), "ask 1 as the last resort")
+}
+
+func TestLateCompleteSnapshotVoidsTheLastResort(t *testing.T) {
+	for _, overtakesRequest := range []bool{false, true} {
+		t.Run(fmt.Sprint(overtakesRequest), func(t *testing.T) {
+			s := newScript(t, "aa", 1)
+			s.isRotating = true
+			ref := s.request(2)
+			s.beginAttempt(1)
+			s.decline()
+			s.expectNext("ask 2")
+			lastResort := s.continueAfter(silenceLimit)
+			if overtakesRequest {
+				s.announce(ref)
+			}
+			if s.proposeAll(lastResort); !overtakesRequest {
+				s.announce(ref)
+			}
+			ref.Index, ref.Maker = s.end().Request.Index, 1
+			s.snapshots = append(s.snapshots, ref.Index)
+			s.store(ref)
+			s.review()
+			s.check(s.keeper.Unannounced().Index == 0, "the incomplete snapshot is dropped")
+		})
+	}
+}
+
+func TestOnlyAFileWithoutAHolderNeedsTheLastResort(t *testing.T) {
+	s := newScript(t, "aa", 1)
+	held := s.holdShared()
+	s.playRound(s.decline, s.decline)
+	s.keeper.Missing(s.facts(), held)
+	needs := func(err error) bool {
+		defer s.tickAfter(time.Minute)
+		return slices.Contains(s.endFetch(held, err), Action(NeedSnapshot))
+	}
+	s.check(!needs(snapfiles.ErrNothingCame), "one miss proves nothing")
+	s.check(!needs(errors.Join(snapfiles.ErrNothingCame, api.ErrBusy)), "a busy node may have the file")
+	s.check(needs(snapfiles.ErrNothingCame), "the file is lost")
 }

@@ -119,7 +119,7 @@ func (r *Requests) Send(k *Keeper, producer uint64, turn Turn, lastIndex uint64,
 // Announced learns how long snapshots take. One that comes after the next request shows a producer that is slow, and not
 // stuck. Without more time for that producer, each snapshot would be made several times, or one after the other forever.
 func (r *Requests) Announced(st *grouplog.State, now time.Time, timeout time.Duration) {
-	if r.since.IsZero() {
+	if r.essential = false; r.since.IsZero() {
 		return // this replica has not waited for it
 	}
 	took := r.waited + now.Sub(r.since)

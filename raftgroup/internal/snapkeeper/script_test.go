@@ -209,7 +209,7 @@ func (s *script) describe(action Action) string {
 	case Signal:
 		return map[Signal]string{
 			FreeSpace: "free space", TrimLog: "trim", WatchSpace: "watch the disk", AskVotersToFetch: "ask the voters",
-			WantSnapshot: "want another", RequestShared: "request a shared one",
+			WantSnapshot: "want another", NeedSnapshot: "need another", RequestShared: "request a shared one",
 		}[a]
 	case Fetch:
 		return "fetch " + s.name(a.Ref.Index)
