@@ -37,8 +37,9 @@ type StateMachine interface {
 	// answer the changes one by one: each goes to the Propose that waits for it here. Nil
 	// means none, and so does what is missing at the end.
 	//
-	// There is no way to refuse a change: one that makes no sense has to be passed over by
-	// everybody alike. A panic ends the subscription with ErrStateMachine, and nothing else;
+	// There is no way to refuse a change: it is committed. If you skip one that you do not know, return
+	// an error from Capture until the next Restore, because another version of the program may have applied it.
+	// A panic ends the subscription with ErrStateMachine, and nothing else;
 	// a new subscription meets the same change again, so fix Apply first.
 	// While Apply does not return, this subscription waits, and no other.
 	Apply(first uint64, changes [][]byte) (results []any)

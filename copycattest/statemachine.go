@@ -44,7 +44,8 @@ const (
 // which touch the same things. They are applied in their order, and then again in others.
 // Then all that is repeated with some of them cut short or with a bit flipped, which reach
 // the state too: a newer version of the program may propose what this one does not
-// understand, and a panic would end the subscription on every node.
+// understand, and a panic would end the subscription on every node. Capture may return an error
+// after those, as it should after a change that it does not know.
 //
 // ApplyCommit, OnTimer and OnSession are called if they exist, with invented times and sessions and a
 // zero Position.
@@ -70,7 +71,7 @@ func CheckStateMachine[M copycat.StateMachine](create func() M, view func(M) any
 	}
 	for _, garbled := range []bool{false, true} {
 		random := rand.New(rand.NewPCG(1, 2)) // each call does the same, apart from what the state machine leaves to chance
-		c := &check[M]{create: create, view: withDigest(view), random: random, history: vary(changes, garbled, random)}
+		c := &check[M]{create: create, view: withDigest(view), random: random, garbled: garbled, history: vary(changes, garbled, random)}
 		for _, part := range []func() error{c.record, c.repeat, c.snapshots} {
 			if err := part(); err != nil && garbled {
 				return fmt.Errorf("copycattest: with changes that are cut short, or have a bit flipped: %w", err)
@@ -104,7 +105,8 @@ type check[M copycat.StateMachine] struct {
 	view    func(M) any
 	random  *rand.Rand
 	history [][]byte
-	used    int // changes that were applied so far
+	garbled bool // the history has changes that the state machine may not know
+	used    int  // changes that were applied so far
 
 	results []any // of the changes, as the first state machine answered them
 	views   []any // of it, at each cut
@@ -193,6 +195,9 @@ func (c *check[M]) snapshot(when writing) error {
 	for i := range cuts + 1 {
 		// One that is given up, and then a good one.
 		write, err := m.Capture()
+		if err != nil && c.garbled && i > 0 {
+			return nil // it refuses snapshots after an unknown change
+		}
 		if err == nil {
 			_ = write(&brokenWriter{room: 3})
 			write, err = m.Capture()

@@ -67,6 +67,7 @@ func (s *stock) applyOne(change string) any {
 		if s.flaw == "panics" {
 			panic("what is " + change + "?")
 		}
+		s.lost = s.lost || s.flaw == "refuses after unknown"
 		return "not understood"
 	}
 	n, err := strconv.Atoi(change[at:])
@@ -94,7 +95,7 @@ func (s *stock) applyOne(change string) any {
 }
 
 func (s *stock) Capture() (func(io.Writer) error, error) {
-	if s.lost {
+	if s.lost || s.flaw == "refuses after any" && s.calls > 0 {
 		return nil, errors.New("still busy")
 	}
 	if s.flaw == "blocks" {
@@ -156,6 +157,8 @@ func TestCheckStateMachine(t *testing.T) {
 	for flaw, says := range map[string]string{
 		"":                        "",
 		"nil instead of empty":    "",
+		"refuses after unknown":   "",
+		"refuses after any":       "its Capture",
 		"counts calls":            "copies differ",
 		"clock":                   "copies differ",
 		"map order":               "answer change",

@@ -25,7 +25,7 @@ type hashmap struct {
 
 	mu      sync.RWMutex
 	data    map[string]string
-	missed  error  // set while the last snapshot failed to load
+	missed  error  // set while this copy lacks a change or a snapshot
 	encoded []byte // the provider's result, during a load
 }
 
@@ -97,8 +97,12 @@ func (m *hashmap) serve() {
 
 func (m *hashmap) apply(change []byte) {
 	var op operation
-	if err := json.Unmarshal(change, &op); err != nil {
-		return // every subscriber skips the same change
+	strict := json.NewDecoder(bytes.NewReader(change))
+	strict.DisallowUnknownFields()
+	if err := strict.Decode(&op); err != nil {
+		m.missed = err // the provider now refuses
+		report(err)
+		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -211,6 +215,18 @@ func TestGuideMapPassesNoWrongCopyOn(t *testing.T) {
 		m.load()
 		if _, err := m.snapshot(); (err == nil) != (snapshot == "{}") {
 			t.Errorf("after %q: %v", snapshot, err)
+		}
+	}
+}
+
+func TestGuideMapRefusesSnapshotsAfterAnUnknownChange(t *testing.T) {
+	t.Parallel()
+	for change, refused := range map[string]bool{`{"Key":"cat"}`: false, `{"Key":"cat","TTL":1}`: true, "not JSON": true} {
+		m := &hashmap{data: map[string]string{}}
+		m.apply([]byte(change))
+		m.apply([]byte(`{"Key":"mouse"}`))
+		if _, err := m.snapshot(); (err != nil) != refused {
+			t.Errorf("after %s: %v", change, err)
 		}
 	}
 }

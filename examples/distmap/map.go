@@ -20,6 +20,9 @@ var ErrStale = errors.New("this copy has missed changes")
 // ErrNotMade means that a change was not made, and will not be.
 var ErrNotMade = copycat.ErrNeverCommitted
 
+// errUnknownData refuses a snapshot that would erase what a newer version of the program has written.
+var errUnknownData = errors.New("this copy has dropped a change or a field that it does not know")
+
 // Map is one node's copy of the distributed hashmap. Reads are local, and may lag behind other nodes unless
 // Sync precedes them. All methods are safe for concurrent use.
 type Map struct {
@@ -31,6 +34,7 @@ type Map struct {
 	mu      sync.RWMutex
 	data    map[string]string
 	missed  error // set while the last snapshot has failed to load
+	unknown bool  // see errUnknownData
 	stopped error // set once this node's disk has failed
 }
 
@@ -130,8 +134,12 @@ func (m *Map) apply(change []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var op mappb.Operation
-	switch err := op.Unmarshal(change); {
-	case err != nil: // every copy receives the same bytes, so every copy skips them
+	err := op.Unmarshal(change)
+	if err != nil || op.Size() < len(change) { // Unmarshal drops unknown fields silently
+		m.unknown = true
+	}
+	switch {
+	case err != nil:
 		m.log.Error("commit is not an operation", "bytes", len(change), "error", err)
 	case op.Barrier: // older builds propose it to catch up
 	case op.Delete:
@@ -149,13 +157,16 @@ func (m *Map) load(snapshot []byte, err error) {
 	m.snapshots.Add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.data, m.missed = loaded.M, err
+	m.data, m.missed, m.unknown = loaded.M, err, loaded.Size() < len(snapshot)
 }
 
 // snapshot is the SnapshotProvider. It needs no lock, because serve is idle while it runs.
 func (m *Map) snapshot() ([]byte, error) {
 	if m.missed != nil {
 		return nil, m.missed // an incomplete copy must not become everybody's state
+	}
+	if m.unknown {
+		return nil, errUnknownData
 	}
 	return (&mappb.ReplicatMap{M: m.data}).Marshal()
 }

@@ -41,7 +41,6 @@ func TestApplyAndLoad(t *testing.T) {
 		} {
 			rig.Is(t, m.write(t.Context(), op), nil)
 		}
-		rig.Is(t, m.ch.Propose(t.Context(), []byte("no operation")), nil)
 		want := map[string]string{"a": "3", "empty": "", "": ""}
 		rig.Equal(t, rig.Must(m.All())(t), want)
 
@@ -50,6 +49,25 @@ func TestApplyAndLoad(t *testing.T) {
 		rig.Is(t, late.Sync(t.Context()), nil)
 		rig.Equal(t, rig.Must(late.All())(t), want)
 		rig.Equal(t, late.snapshots.Load(), 1)
+	})
+}
+
+func TestNoSnapshotAfterUnknownData(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, c *virtual.Cluster) {
+		m := open(t, c.Node(0))
+		rig.Is(t, m.Put(t.Context(), "k", "v"), nil)
+		rig.Is(t, m.ch.Propose(t.Context(), []byte("no operation")), nil)
+		rig.Equal(t, rig.Must(m.All())(t), map[string]string{"k": "v"})
+		rig.Is(t, m.Close(t.Context()), nil)
+		rig.Is(t, rig.Err(m.snapshot()), errUnknownData)
+
+		newField := []byte{15 << 3, 1} // field 15 is 1
+		m.load(rig.Must((&mappb.ReplicatMap{M: map[string]string{"k": "v", "": ""}}).Marshal())(t), nil)
+		rig.Must(m.snapshot())(t)
+		m.apply(newField)
+		rig.Is(t, rig.Err(m.snapshot()), errUnknownData)
+		m.load(newField, nil)
+		rig.Is(t, rig.Err(m.snapshot()), errUnknownData)
 	})
 }
 

@@ -1,9 +1,10 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -37,6 +38,8 @@ type store struct {
 	sub  *copycat.Subscription
 	feed *copycat.Feed[change]
 
+	unknown error // set once this copy has dropped data that it does not know
+
 	mu sync.RWMutex // guards state against readers
 	state
 }
@@ -50,9 +53,11 @@ func (s *store) ApplyCommit(c copycat.Commit, changes [][]byte) (versions []any)
 	defer s.mu.Unlock()
 	for _, data := range changes {
 		var ch change
-		if json.Unmarshal(data, &ch) == nil { // every copy skips the same invalid changes
+		err := json.Unmarshal(data, &ch)
+		if err == nil {
 			s.apply(c, ch)
 		}
+		s.unknown = cmp.Or(s.unknown, err, unknownIn[change](data))
 		versions = append(versions, c.Serial()) // for the writer; it never repeats, not even after an undo
 		c.First++
 	}
@@ -60,20 +65,31 @@ func (s *store) ApplyCommit(c copycat.Commit, changes [][]byte) (versions []any)
 }
 
 func (s *store) apply(c copycat.Commit, ch change) {
-	switch _, exists := s.Items[ch.Key]; {
-	case ch.Op == "put":
+	switch ch.Op {
+	case "put":
 		it := item{Value: ch.Value}
 		if ch.TTL > 0 {
 			it.Expires = c.Time.Add(ch.TTL)
 			s.wakeBy(it.Expires)
 		}
 		s.Items[ch.Key] = it
-	case exists && (ch.Op == "delete" || ch.Op == "expire"):
+	case "delete", "expire":
+		if _, exists := s.Items[ch.Key]; !exists {
+			return
+		}
 		delete(s.Items, ch.Key)
 	default:
+		s.unknown = fmt.Errorf("unknown operation %q", ch.Op)
 		return
 	}
 	s.feed.Publish(c, ch)
+}
+
+// unknownIn returns an error unless T can hold all of data.
+func unknownIn[T change | state](data []byte) error {
+	strict := json.NewDecoder(bytes.NewReader(data))
+	strict.DisallowUnknownFields()
+	return strict.Decode(new(T))
 }
 
 // Apply completes the StateMachine interface. CopyCat calls ApplyCommit instead.
@@ -101,18 +117,28 @@ func (s *store) wakeBy(at time.Time) {
 }
 
 func (s *store) Capture() (func(io.Writer) error, error) {
+	if s.unknown != nil {
+		return nil, s.unknown // CopyCat asks another copy
+	}
 	captured := state{Items: maps.Clone(s.Items), Wake: s.Wake}
 	return func(w io.Writer) error { return json.NewEncoder(w).Encode(captured) }, nil
 }
 
 func (s *store) Restore(from io.Reader) error {
+	data, err := io.ReadAll(from)
+	if err != nil {
+		return err
+	}
+	if len(data) == 0 { // the empty state
+		data = []byte("{}")
+	}
 	restored := state{Items: map[string]item{}}
-	if err := json.NewDecoder(from).Decode(&restored); err != nil && !errors.Is(err, io.EOF) {
+	if err := json.Unmarshal(data, &restored); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state = restored
+	s.state, s.unknown = restored, unknownIn[state](data)
 	return nil
 }
 

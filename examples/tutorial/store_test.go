@@ -2,9 +2,11 @@ package main
 
 import (
 	"maps"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
 )
 
@@ -32,6 +34,24 @@ func TestKeyExpiresAfterItsWriterStops(t *testing.T) {
 			t.Fatalf("found = %v, %v; want %v", found, err, want)
 		}
 		cluster.AdvanceTime(time.Hour)
+	}
+}
+
+func TestNoSnapshotAfterUnknownData(t *testing.T) {
+	s := newStore()
+	expect := func(after string, refused bool) {
+		if _, err := s.Capture(); (err != nil) != refused {
+			t.Errorf("Capture after %s: %v", after, err)
+		}
+	}
+	for data, refused := range map[string]bool{
+		`{"Op":"delete","Key":"missing"}`: false, `{"Op":"rename"}`: true, `{"Op":"put","Owner":"cat"}`: true, `not JSON`: true,
+	} {
+		must(t, s.Restore(strings.NewReader(`{"Owners":["cat"]}`)))
+		expect("a newer snapshot", true)
+		must(t, s.Restore(strings.NewReader(`{"Items":{}}`)))
+		s.ApplyCommit(copycat.Commit{}, [][]byte{[]byte(data), []byte(`{"Op":"put"}`)})
+		expect(data, refused)
 	}
 }
 

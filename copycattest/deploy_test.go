@@ -1,0 +1,267 @@
+package copycattest_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/gob"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/admin"
+	"github.com/copycat-replication/copycat/copycattest"
+	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
+	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/eventlog"
+	"github.com/copycat-replication/copycat/structures/kv"
+	"github.com/copycat-replication/copycat/structures/queue"
+)
+
+// Each test runs a row of docs/guide/changing-your-program.md: what happens, and then the safe way.
+
+const deploySnapshotEntries = 20
+
+func deploys(t *testing.T, test func(*testing.T, *copycattest.Simulation)) {
+	copycattest.Simulate(t, 1, test, func(cfg *copycat.Config) { cfg.SnapshotEntries = deploySnapshotEntries })
+}
+
+// deploy restarts the node with a version of the program.
+func deploy[S, C, R any](t *testing.T, c *copycattest.Simulation, m copycat.TypedMachine[S, C, R]) *copycat.Typed[S, C, R] {
+	t.Helper()
+	c.Stop(0)
+	return got(m.Subscribe(t.Context(), c.Start(0), copycat.NamedID("bank")))(t)
+}
+
+// compact proposes a change 30 times, which makes a snapshot due.
+func compact[S, C, R any](t *testing.T, sub *copycat.Typed[S, C, R], change C) {
+	t.Helper()
+	for range 30 {
+		got(sub.Propose(t.Context(), change))(t)
+		time.Sleep(time.Second)
+	}
+}
+
+func stateOf[S, C, R any](t *testing.T, sub *copycat.Typed[S, C, R]) (state S) {
+	t.Helper()
+	check(t, sub.View(within(t, time.Minute), copycat.Linearizable, func(s S) { state = s }))
+	return state
+}
+
+func expectCondition(t *testing.T, c *copycattest.Simulation, kind copycat.ConditionKind) {
+	t.Helper()
+	time.Sleep(5 * time.Second)
+	if all := c.Node(0).Status().Conditions; !slices.ContainsFunc(all, func(c copycat.Condition) bool { return c.Kind == kind }) {
+		t.Errorf("%v is not among %v", kind, all)
+	}
+}
+
+// withTypes returns a version that only decodes.
+func withTypes[S, C any]() copycat.TypedMachine[S, C, int] {
+	return copycat.TypedMachine[S, C, int]{Apply: func(*S, C, copycat.Commit) int { return 0 }}
+}
+
+func expectUnloadable(t *testing.T, c *copycattest.Simulation, sub *copycat.Subscription) {
+	t.Helper()
+	rig.Is(t, sub.ReadBarrier(within(t, 10*time.Second)), context.DeadlineExceeded)
+	expectCondition(t, c, copycat.ConditionProviderFailed)
+	rig.Equal(t, waitHealthy(c.Node(0), time.Second) != nil, true)
+	probe := httptest.NewRecorder()
+	admin.Handler(c.Node(0)).ServeHTTP(probe, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/readyz", nil))
+	rig.Equal(t, probe.Code, http.StatusOK)
+}
+
+func TestDeployAddsAndRemovesAField(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		got(deploy(t, c, v2).Propose(t.Context(), paymentV2{"alice", 10, "rent"}))(t)
+		compact(t, deploy(t, c, v1), paymentV1{"alice", 10})
+		expectCondition(t, c, copycat.ConditionCopyIncomplete)
+		rig.Equal(t, stateOf(t, deploy(t, c, v2)), bankV2{map[string]int{"alice": 310}, map[string]string{"alice": "rent"}})
+
+		discarding := v1
+		discarding.DiscardUnknown = true
+		compact(t, deploy(t, c, discarding), paymentV1{"alice", 10})
+		rig.Equal(t, stateOf(t, deploy(t, c, v1)).Balances["alice"], 610)
+		expectComplete(t, c.Node(0))
+		rig.Equal(t, len(stateOf(t, deploy(t, c, v2)).Notes), 0)
+	})
+}
+
+func TestDeployAddsAStructToTheState(t *testing.T) {
+	type limited struct {
+		Balances map[string]int
+		Limits   struct{ Daily int } `json:",omitzero"`
+	}
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		compact(t, deploy(t, c, v1), paymentV1{"alice", 10})
+		compact(t, deploy(t, c, withTypes[limited, paymentV1]()), paymentV1{})
+		stateOf(t, deploy(t, c, v1))
+		expectComplete(t, c.Node(0))
+	})
+}
+
+func TestDeployRenamesAField(t *testing.T) {
+	type renamed struct{ Accounts map[string]int }
+	type tagged struct {
+		Accounts map[string]int `json:"Balances"`
+	}
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		compact(t, deploy(t, c, v1), paymentV1{"alice", 10})
+		mistaken := deploy(t, c, withTypes[renamed, paymentV1]())
+		compact(t, mistaken, paymentV1{"alice", 10})
+		rig.Equal(t, len(stateOf(t, mistaken).Accounts), 0)
+		expectCondition(t, c, copycat.ConditionCopyIncomplete)
+		rig.Equal(t, stateOf(t, deploy(t, c, v1)).Balances["alice"], 600)
+
+		rig.Equal(t, len(stateOf(t, deploy(t, c, withTypes[tagged, paymentV1]())).Accounts), 1)
+		expectComplete(t, c.Node(0))
+	})
+}
+
+func TestDeployRetypesAField(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		got(deploy(t, c, v1).Propose(t.Context(), paymentV1{"alice", 10}))(t)
+		deploy(t, c, withTypes[bankV1, struct{ Account, Amount string }]())
+		expectCondition(t, c, copycat.ConditionCopyIncomplete)
+
+		compact(t, deploy(t, c, v1), paymentV1{"alice", 10})
+		expectUnloadable(t, c, deploy(t, c, withTypes[struct{ Balances map[string]string }, paymentV1]()).Subscription)
+		rig.Equal(t, stateOf(t, deploy(t, c, v1)).Balances["alice"], 310)
+	})
+}
+
+func TestDeployAddsAKindOfChange(t *testing.T) {
+	type oldChange struct{ Op string }
+	type newChange struct{ Op, Freeze string }
+	newer := copycat.TypedMachine[bool, newChange, int]{Apply: func(frozen *bool, c newChange, _ copycat.Commit) int {
+		*frozen = *frozen || c.Op == "freeze" || c.Freeze != ""
+		return 0
+	}}
+	for change, survives := range map[newChange]bool{{Op: "freeze"}: false, {Freeze: "alice"}: true} {
+		deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+			got(deploy(t, c, newer).Propose(t.Context(), change))(t)
+			compact(t, deploy(t, c, withTypes[bool, oldChange]()), oldChange{})
+			rig.Equal(t, stateOf(t, deploy(t, c, newer)), survives)
+		})
+	}
+}
+
+// gobCodec marks its format with a zero byte, with which no JSON begins.
+type gobCodec[T any] struct{ readsJSON, writesJSON bool }
+
+func (c gobCodec[T]) Encode(value T) ([]byte, error) {
+	if c.writesJSON {
+		return copycat.JSONCodec[T]{}.Encode(value)
+	}
+	data := bytes.NewBuffer([]byte{0})
+	err := gob.NewEncoder(data).Encode(value)
+	return data.Bytes(), err
+}
+
+func (c gobCodec[T]) Decode(data []byte) (value T, err error) {
+	data, marked := bytes.CutPrefix(data, []byte{0})
+	if !marked && c.readsJSON {
+		return copycat.JSONCodec[T]{}.Decode(data)
+	}
+	err = gob.NewDecoder(bytes.NewReader(data)).Decode(&value)
+	return value, err
+}
+
+func TestDeployChangesTheCodec(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		got(deploy(t, c, v1).Propose(t.Context(), paymentV1{"alice", 10}))(t)
+		m := v1
+		m.ChangeCodec = gobCodec[paymentV1]{}
+		rig.Equal(t, stateOf(t, deploy(t, c, m)).Balances["alice"], 0)
+		expectCondition(t, c, copycat.ConditionCopyIncomplete)
+		m.StateCodec = gobCodec[bankV1]{}
+		expectUnloadable(t, c, deploy(t, c, m).Subscription)
+
+		for _, writesJSON := range []bool{true, false, true} { // two deploys and a rollback
+			m.StateCodec, m.ChangeCodec = gobCodec[bankV1]{true, writesJSON}, gobCodec[paymentV1]{true, writesJSON}
+			compact(t, deploy(t, c, m), paymentV1{"alice", 10})
+			expectComplete(t, c.Node(0))
+		}
+		rig.Equal(t, stateOf(t, deploy(t, c, m)).Balances["alice"], 910)
+	})
+}
+
+func TestDeployAddsACheck(t *testing.T) {
+	versioned := copycat.TypedMachine[bankV1, paymentV3, bool]{Initial: v1.Initial, Apply: applyWithRules}
+	unconditional := versioned
+	unconditional.Apply = func(b *bankV1, p paymentV3, c copycat.Commit) bool { p.Rules = 1; return applyWithRules(b, p, c) }
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		got(deploy(t, c, v1).Propose(t.Context(), paymentV1{"alice", -10}))(t)
+		rig.Equal(t, stateOf(t, deploy(t, c, unconditional)).Balances["alice"], 0)
+		expectComplete(t, c.Node(0))
+
+		bank := deploy(t, c, versioned)
+		rig.Equal(t, got(bank.Propose(t.Context(), paymentV3{"alice", -10, 1}))(t), false)
+		rig.Equal(t, stateOf(t, bank).Balances["alice"], -10)
+	})
+}
+
+func TestDeployFixesAPanic(t *testing.T) {
+	buggy := v1
+	buggy.Apply = func(b *bankV1, p paymentV1, c copycat.Commit) int { return v1.Apply(b, p, c) / p.Amount }
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		bank := deploy(t, c, buggy)
+		got(bank.Propose(t.Context(), paymentV1{"alice", 10}))(t)
+		rig.Is(t, rig.Err(bank.Propose(t.Context(), paymentV1{"bob", 0})), copycat.ErrStateMachine)
+		rig.Is(t, deploy(t, c, buggy).ReadBarrier(t.Context()), copycat.ErrStateMachine)
+		expectCondition(t, c, copycat.ConditionStateMachineFailed)
+
+		rig.Equal(t, stateOf(t, deploy(t, c, v1)).Balances, map[string]int{"alice": 10, "bob": 0})
+		check(t, waitHealthy(c.Node(0), time.Minute))
+	})
+}
+
+func TestDeployAddsAFieldToAMapsValues(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		ctx := t.Context()
+		older, newer := got(kv.Open[paymentV1](ctx, c.Node(0), "m"))(t), got(kv.Open[paymentV2](ctx, c.Node(0), "m"))(t)
+		got(newer.Put(ctx, "k", paymentV2{"alice", 10, "rent"}))(t)
+		read := got(older.Get(ctx, "k"))(t)
+		rig.Equal(t, got(newer.Get(ctx, "k"))(t).Value.Note, "rent")
+		got(older.CompareAndSwap(ctx, "k", read.Revision, read.Value))(t)
+		rig.Equal(t, got(newer.Get(ctx, "k"))(t).Value.Note, "")
+		expectComplete(t, c.Node(0))
+	})
+}
+
+func TestDeployAddsAKindOfJob(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		ctx := t.Context()
+		older := got(queue.Open[int](ctx, c.Node(0), "q", queue.WithRetry(queue.Retry{MaxAttempts: 1})))(t)
+		newer := got(queue.Open[string](ctx, c.Node(0), "q"))(t)
+		for _, job := range append(slices.Repeat([]string{"undecodable"}, 257), "7") {
+			got(newer.Put(ctx, job))(t)
+		}
+		refuse := func(context.Context, *queue.Delivery[int]) error { return structures.ErrInvalid }
+		rig.Is(t, older.Consume(within(t, time.Minute), 1, refuse), context.DeadlineExceeded)
+		status := got(newer.Status(ctx))(t)
+		rig.Equal(t, []int{status.Ready, status.Dead}, []int{256, 2})
+
+		for dead, err := range newer.DeadLetters(ctx) {
+			check(t, err)
+			check(t, newer.Requeue(ctx, dead.ID))
+		}
+		rig.Equal(t, got(newer.Status(ctx))(t).Ready, 258)
+	})
+}
+
+func TestDeployLengthensTheRetention(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		open := func(opts ...eventlog.Option) *eventlog.Log[int] {
+			return got(eventlog.Open[int](t.Context(), c.Node(0), "l", opts...))(t)
+		}
+		short := eventlog.WithRetention(eventlog.Retention{MaxAge: time.Second})
+		check(t, open(short).SetRetention(t.Context(), eventlog.Retention{MaxAge: time.Hour}))
+		offset := got(open().Append(t.Context(), 1))(t)
+		time.Sleep(5 * time.Second)
+		rig.Equal(t, got(open().Status(t.Context()))(t).Oldest, offset)
+		rig.Equal(t, got(open(short).Status(t.Context()))(t).Oldest, offset+1)
+	})
+}
