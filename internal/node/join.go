@@ -58,10 +58,26 @@ func (n *Node) adopt(cluster id.Cluster) error {
 }
 
 // watchTakeOver checks once before it returns, so that a node which replaces no other is ready when it has started.
+// It keeps watching, because a node that starts without its peers hears of a stand-in only later.
 func (n *Node) watchTakeOver() {
+	n.learnOfStandIns(n.ctx)
 	r := n.readiness()
-	if !r.Check(n.ctx) {
-		n.running.Go(func() { r.Run(n.ctx) })
+	r.Check(n.ctx)
+	watch := func() {
+		if n.stores.Dir.Identity().TakingOver {
+			r.Run(n.ctx)
+		}
+	}
+	n.running.Go(func() {
+		watch()
+		n.repeat(nil, watch)
+	})
+}
+
+// learnOfStandIns has the roster set Identity.TakingOver if another directory has run in this one's place.
+func (n *Node) learnOfStandIns(ctx context.Context) {
+	if !n.config.NonVoting {
+		n.peers.RosterService.CatchUp(ctx)
 	}
 }
 
@@ -73,7 +89,7 @@ func (n *Node) takeOverGate() takeover.Gate {
 	return takeover.Gate{Host: n.host, Catalog: n.catalog, Transport: n.transport, Peers: &n.peers, Report: n.surveyor.Serve}
 }
 
-// TakingOver reports whether the node joined empty, and has yet to take over the voters of lost nodes.
+// TakingOver reports whether the node is new or has returned after a stand-in, and has yet to take over the voters of lost nodes.
 func (n *Node) TakingOver(ctx context.Context) bool {
 	return n.stores.Dir.Identity().TakingOver && !n.takeOver.Holds(ctx, n.takeOverGate())
 }

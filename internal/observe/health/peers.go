@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
@@ -99,4 +100,14 @@ func downVoters(groups iter.Seq[*raftgroup.GroupStatus], alive map[id.Node]bool)
 		})
 	}
 	return found
+}
+
+// DelayedTakeOver explains to a successor's wait why the votes of its predecessor do not move at once.
+func DelayedTakeOver(predecessor id.Node, replaceAfter time.Duration) Condition {
+	return Condition{
+		Kind: condition.VoterDown, Severity: condition.Critical, Peer: predecessor.String(),
+		Cause: fmt.Errorf("%w: this node runs in place of node %s, and takes over only after ReplaceAfter (%v), because another node has changed its data directory too",
+			fault.ErrUnderReplicated, predecessor, replaceAfter),
+		Remedy: "check that each node has its volume mounted; if the former directory is permanently gone, end the wait with copycat remove-node -node " + predecessor.String(),
+	}
 }

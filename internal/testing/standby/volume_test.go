@@ -16,14 +16,16 @@ import (
 const podReplaceAfter = 10 * time.Minute
 
 // pods runs three nodes with the settings of deploy/kubernetes, and a map "m" with k = 1 that has quiesced.
-func pods(t *testing.T, test func(*testing.T, sites)) {
+func pods(t *testing.T, test func(*testing.T, sites)) { podsOf(t, 3, podReplaceAfter, test) }
+
+func podsOf(t *testing.T, count int, replaceAfter time.Duration, test func(*testing.T, sites)) {
 	t.Parallel()
-	opt := virtual.Options{Nodes: 3, Tick: 20 * time.Second, Configure: func(i int, cfg *copycat.Config) {
+	opt := virtual.Options{Nodes: count, Tick: 20 * time.Second, Configure: func(i int, cfg *copycat.Config) {
 		cfg.NodeName, cfg.DataCenter = fmt.Sprint("copycat-", i), "default"
-		cfg.BootstrapExpect, cfg.ReplaceAfter = 3, podReplaceAfter
+		cfg.BootstrapExpect, cfg.ReplaceAfter = count, replaceAfter
 	}}
 	virtual.Run(t, opt, func(t *testing.T, c *virtual.Cluster) {
-		s := sites{c, t, 3}
+		s := sites{c, t, count}
 		s.put(s.open(0, "m"), "k", 1)
 		s.settle()
 		time.Sleep(30 * time.Second)
@@ -54,10 +56,12 @@ func (s sites) expectTakeOver(node int) {
 }
 
 func TestPodWithANewVolumeTakesOver(t *testing.T) {
-	pods(t, func(_ *testing.T, s sites) {
+	const replaceAfter = 90 * time.Second
+	podsOf(t, 3, replaceAfter, func(_ *testing.T, s sites) {
 		for node := range 3 { // one of them leads
 			s.renew(node)
 			s.expectTakeOver(node)
+			time.Sleep(replaceAfter) // until then, the volume may only be late
 		}
 		s.Crash(0)
 		s.expect(1, "m", "k", 1)

@@ -26,8 +26,8 @@ const (
 	machinesReview = 45 * time.Second
 )
 
-// TestMachines drains, replaces, adds and retires the machines of two sites. After each command it destroys a node
-// or the primary site. No acknowledged write may vanish, except those that the standby had not confirmed.
+// TestMachines drains, replaces, adds and retires the machines of two sites, and mounts their volumes late. After each
+// command it destroys a node or the primary site. No acknowledged write may vanish, except those that the standby had not confirmed.
 func TestMachines(t *testing.T) {
 	long.Medium(t)
 	liveSeeds(t, cmp.Or(*machinesCount, long.Size[uint64](1, 4)), func(t *testing.T, seed uint64) {
@@ -35,9 +35,16 @@ func TestMachines(t *testing.T) {
 			Nodes:   virtual.Pick(virtual.Rand(seed, "layout"), "aabb", "aaabb", "aaabb", "aabbb"),
 			Profile: copycat.LAN, Latency: 2 * time.Millisecond, ReplaceAfter: 30 * time.Second, AwaitOtherSite: 2 * time.Minute,
 		}
+		named := seed%4 != 0
+		if named {
+			layout.ReplaceAfter = 90 * time.Second // time for several takeovers
+		}
 		liveSimulate(t, seed, layout, func(g *liveRig) {
-			m := &machinesRun{liveRig: g, primary: "a", standby: "b", down: -1, acknowledged: liveKeys{}}
+			m := &machinesRun{liveRig: g, primary: "a", standby: "b", down: -1, named: named, acknowledged: liveKeys{}}
 			m.machines = g.where(func(int) bool { return true })
+			for _, node := range m.machines {
+				m.name(node)
+			}
 			m.run()
 		})
 	})
@@ -50,6 +57,7 @@ type machinesRun struct {
 	machines         []int  // that belong to the cluster
 	down             int    // one of them that is stopped for this round, or -1
 	destroyed        []int  // without a Leave, so the cluster may still wait for them
+	named            bool   // the machines have a NodeName, so a successor can skip ReplaceAfter
 	// confirmed are the acknowledged keys that a promotion must keep.
 	acknowledged, confirmed liveKeys
 }
@@ -63,7 +71,10 @@ func (m *machinesRun) run() {
 		m.write()
 		m.settle()
 		time.Sleep(15 * time.Second) // a machine that starts together with another one is not its successor
-		m.draw(liveStep{3, m.drain}, liveStep{3, m.replace}, liveStep{2, m.stray}, liveStep{2, m.retireStandby}, liveStep{2, m.moveStandby})
+		m.draw(
+			liveStep{3, m.drain}, liveStep{3, m.replace}, liveStep{2, m.stray}, liveStep{2, m.retireStandby}, liveStep{2, m.moveStandby},
+			liveStep{6, m.lateVolumes},
+		)
 		if m.chance(0.5) {
 			m.write()
 		}
@@ -153,11 +164,18 @@ func (m *machinesRun) restartStopped() {
 	m.down = -1
 }
 
+func (m *machinesRun) name(node int) {
+	if m.named {
+		m.c.Config(node).NodeName = virtual.DefaultName(node)
+	}
+}
+
 // add starts a new machine in a site.
 func (m *machinesRun) add(site string) int {
 	node := m.c.Add(func(_ int, cfg *copycat.Config) {
 		cfg.DataCenter, cfg.Profile, cfg.ReplaceAfter, cfg.AwaitOtherSite = site, m.Profile, m.ReplaceAfter, m.AwaitOtherSite
 	})
+	m.name(node)
 	m.machines = append(m.machines, node)
 	m.require(m.start(node))
 	return node

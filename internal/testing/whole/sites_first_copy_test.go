@@ -42,7 +42,6 @@ func TestPromotionAfterFirstCopies(t *testing.T) {
 type firstCopyRun struct {
 	*sitesRun
 	uncopied []string // the maps of which the standby had no copy when it returned
-	replaced bool     // the standby's machines are new
 	onlyLags bool     // the standby stays up and connected, and gets each map's appends from the first on
 }
 
@@ -95,7 +94,7 @@ func (s *firstCopyRun) removeStandby(old string) (bringBack func() bool) {
 				s.c.Wipe(node)
 			}
 			s.noteLoss(s.b)
-			s.uncopied, s.replaced = append(s.uncopied, old), true
+			s.uncopied = append(s.uncopied, old)
 		}},
 	)
 	s.pause(0, virtual.Pick(s.r, time.Second, 40*time.Second)) // gossip may not have noticed yet
@@ -164,18 +163,7 @@ func (s *firstCopyRun) promoteAfterWait() {
 		return
 	}
 	s.losePrimary()
-	if !s.replaced {
-		s.promote(s.b)
-		return
-	}
-	// Wait can pass before the standby has written off its old machines. Their silence then needs Force.
-	node := virtual.Pick(s.r, s.b.voters...)
-	if s.must("a promotion completes", node, func(ctx context.Context) error {
-		_, err := copycat.Promote(ctx, s.c.Node(node), copycat.PromoteOptions{Force: true})
-		return err
-	}) {
-		s.audit("after a promotion", s.b, node)
-	}
+	s.promote(s.b)
 }
 
 func (s *firstCopyRun) promoteAmidCopy() {

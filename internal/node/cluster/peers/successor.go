@@ -2,6 +2,7 @@ package peers
 
 import (
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
@@ -20,6 +21,37 @@ func (v *View) IsSucceeded(node id.Node) bool {
 	}
 	next, inUse := v.liveAt(o.Transport)
 	return inUse && roster.HasTakenAddress(next, o) && next.Name == o.Name && MayVote(next)
+}
+
+// SkipsReplaceAfter reports whether a node is succeeded, and its replicas may move at once.
+//
+// A successor may be an empty directory that stands in for a late volume, and its votes vanish when the volume returns.
+// A group survives that on one machine. So a node waits while another machine has changed its directory too, whichever
+// did so first: the leaders need not agree on the order. A stand-in whose volume is back holds nothing to wait for.
+func (v *View) SkipsReplaceAfter(node id.Node) bool {
+	if !v.IsSucceeded(node) {
+		return false
+	}
+	o, _ := v.Recorded(node)
+	next, _ := v.liveAt(o.Transport)
+	return roster.WasStandIn(o, next, v.ReplaceAfter) || !v.Roster.HasOtherSwap(o, v.Gossip().Nodes(), time.Now(), v.ReplaceAfter)
+}
+
+// IsPredecessor reports whether another node has run under this node's name and address.
+func (v *View) IsPredecessor(node id.Node) bool {
+	self, _ := v.Known(v.Self)
+	o, _ := v.Recorded(node)
+	return roster.SharesMachine(self, o)
+}
+
+// DelayedPredecessors returns the nodes that this one has succeeded, and whose replicas must wait for ReplaceAfter.
+func (v *View) DelayedPredecessors() (nodes []id.Node) {
+	for _, o := range v.Listed() {
+		if !o.Left && v.IsPredecessor(o.ID) && v.IsSucceeded(o.ID) && !v.SkipsReplaceAfter(o.ID) {
+			nodes = append(nodes, o.ID)
+		}
+	}
+	return nodes
 }
 
 // Listed is Expected without the nodes whose successors have taken over all their replicas. An operator has nothing to

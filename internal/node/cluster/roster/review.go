@@ -10,7 +10,9 @@ import (
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/majority"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // reviewInterval is how often a node looks for unused nodes. It looks only while a node is down and not yet unused.
@@ -19,6 +21,8 @@ const reviewInterval = 5 * time.Second
 // usageRequest is the request of rpc.MethodRoster that asks for a usage, and not for a report.
 type usageRequest struct {
 	Nodes []id.Node `json:"nodes"`
+	// Outdated, if set, makes it a request to record those nodes as outdated. It has no answer.
+	Outdated []datadir.Peer `json:"outdated,omitempty"`
 }
 
 // usage is what one node knows of the nodes in a usageRequest.
@@ -121,11 +125,19 @@ func (s *Service) usageOf(nodes []id.Node) usage {
 
 // NonMembers returns those of the nodes that no replica here lists as a member. It may look at every group.
 func (s *Service) NonMembers(nodes []id.Node) []id.Node {
+	return s.NonMembersOf(nodes, func(raftgroup.Options) bool { return true })
+}
+
+// NonMembersOf is NonMembers for the groups whose options are selected.
+func (s *Service) NonMembersOf(nodes []id.Node, selected func(raftgroup.Options) bool) []id.Node {
 	if len(nodes) == 0 {
 		return nil
 	}
 	rest := slices.Clone(nodes)
 	for g := range s.Host.Statuses() {
+		if !selected(g.Options) {
+			continue
+		}
 		for _, members := range [...]map[id.Replica]id.Node{g.Voters, g.Outgoing, g.Learners} {
 			for _, member := range members {
 				rest = slices.DeleteFunc(rest, func(node id.Node) bool { return node == member })

@@ -75,7 +75,7 @@ func (all records) observe(o gossip.Node, now time.Time) {
 		Version: o.Version, Incarnation: o.Incarnation,
 	}
 	if old.Incarnation == o.Incarnation {
-		p.Returns = old.Returns
+		p.Returns, p.Outdated = old.Returns, old.Outdated
 	}
 	switch {
 	case o.NonVoting && old.Gone:

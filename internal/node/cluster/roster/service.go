@@ -38,7 +38,8 @@ type Service struct {
 	Gossip    *gossip.Gossip
 	Log       *slog.Logger
 
-	copied atomic.Pointer[report] // from a holder of the catalog, the latest
+	copied   atomic.Pointer[report] // from a holder of the catalog, the latest
+	caughtUp atomic.Bool            // this process has copied a peer's list
 	// unopposed has the nodes that the last review has found in no group, even if earlier releases could not confirm it.
 	unopposed atomic.Pointer[[]id.Node]
 
@@ -63,6 +64,8 @@ type Outlook struct {
 type report struct {
 	Peers []datadir.Peer `json:"peers"`
 	Outlook
+	// Stale says that the sender has copied no list since its start, so it may have missed nodes.
+	Stale bool `json:"stale,omitempty"`
 
 	err error
 }
@@ -85,6 +88,7 @@ func (s *Service) update(theirs records) {
 		}
 		e.removed = s.readmit(r.records(), all)
 		all.update(e)
+		s.noteStandIn(all)
 	})
 	if err != nil {
 		s.Log.Debug("the roster is not stored", "error", err) // the next call tries again, and a condition reports the disk
@@ -184,6 +188,22 @@ func (s *Service) Sync(ctx context.Context) {
 	}
 }
 
+// CatchUp copies the list of a live voting peer, unless this process has done so. If no peer answers, Sync tries again.
+func (s *Service) CatchUp(ctx context.Context) {
+	if s.caughtUp.Load() {
+		return
+	}
+	var peers []id.Node
+	for _, o := range s.Gossip.Nodes() {
+		if isLiveVoter(o) && o.ID != s.Roster.self {
+			peers = append(peers, o.ID)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	_ = s.copyFrom(ctx, peers)
+}
+
 // holders returns the other live nodes with a replica of the catalog.
 func (s *Service) holders() (nodes []id.Node) {
 	for _, h := range s.Gossip.Holders(catalog.ID) {
@@ -194,7 +214,7 @@ func (s *Service) holders() (nodes []id.Node) {
 	return nodes
 }
 
-// copyFrom merges the lists of the nodes that answer, up to the first one with a replica of the catalog.
+// copyFrom merges the lists of the nodes that answer, up to the first current list of a node with the catalog.
 func (s *Service) copyFrom(ctx context.Context, nodes []id.Node) error {
 	err := errNoPeer
 	for _, a := range rpc.Ask(ctx, rpc.Bounds{Timeout: callTimeout, Parallel: askedAtOnce}, nodes, s.ask) {
@@ -207,9 +227,12 @@ func (s *Service) copyFrom(ctx context.Context, nodes []id.Node) error {
 			s.copied.Store(&a)
 		}
 		s.update(parse(a.Peers))
-		if hasCatalog {
+		if hasCatalog && !a.Stale {
 			break
 		}
+	}
+	if err == nil {
+		s.caughtUp.Store(true)
 	}
 	return err
 }
@@ -229,6 +252,9 @@ func (s *Service) Serve(request []byte) ([]byte, error) {
 		if err := json.Unmarshal(request, &req); err != nil {
 			return nil, err
 		}
+		if len(req.Outdated) > 0 {
+			return nil, s.outdate(req.Outdated)
+		}
 		return json.Marshal(s.usageOf(req.Nodes))
 	}
 	s.Update()
@@ -237,7 +263,7 @@ func (s *Service) Serve(request []byte) ([]byte, error) {
 		all.observe(self, time.Now())
 	}
 	outlook, _ := s.ownOutlook()
-	return json.Marshal(report{Peers: all.sorted(), Outlook: outlook})
+	return json.Marshal(report{Peers: all.sorted(), Outlook: outlook, Stale: !s.caughtUp.Load()})
 }
 
 // ownOutlook reads this node's replica of the catalog, and reports whether there is one that knows its voters.

@@ -44,7 +44,7 @@ func (s *Service) RecordPairing(ctx context.Context) {
 // structure that can have one. It reports whether it has asked. A drained site gets no new copies, so it does not wait.
 //
 // It asks the leader of every group, which wakes quiesced ones. Gossip would show a replica that is still being filled.
-func (s *Service) AwaitCopies(ctx context.Context) (waited bool, _ error) {
+func (s *Service) AwaitCopies(ctx context.Context, running RunningCopies) (waited bool, _ error) {
 	if !HasTwo(s.Nodes()) {
 		return false, nil
 	}
@@ -58,19 +58,72 @@ func (s *Service) AwaitCopies(ctx context.Context) (waited bool, _ error) {
 	if s.isDrainedHere() {
 		return false, nil
 	}
-	records, err := s.Catalog.List(ctx)
+	records, err := s.withStandby(ctx)
 	if err != nil {
 		return false, err
 	}
+	if _, err := s.awaitAll(ctx, records); err != nil {
+		return true, err
+	}
+	return true, s.outdateDisplaced(ctx, running)
+}
+
+// RunningCopies is takeover.Gate.AwaitRunningCopies.
+type RunningCopies func(ctx context.Context, structures []id.Structure, stopped []datadir.Peer) (isConfirmed bool, _ error)
+
+// outdateDisplaced lets a promotion do without the former nodes of this site's machines. It confirms the copies again,
+// because only a confirmation that begins after a node has stopped covers all that the node has stored.
+func (s *Service) outdateDisplaced(ctx context.Context, running RunningCopies) error {
+	stopped := s.Peers.RosterService.Displaced(ctx)
+	if len(stopped) == 0 {
+		return context.Cause(ctx)
+	}
+	records, err := s.withStandby(ctx)
+	if err != nil {
+		return err
+	}
+	structures := make([]id.Structure, len(records))
+	for i, r := range records {
+		structures[i] = r.Structure
+	}
+	areRunning, err := running(ctx, structures, stopped)
+	if err != nil {
+		return err
+	}
+	if isConfirmed, err := s.awaitAll(ctx, records); err != nil || !isConfirmed || !areRunning {
+		return err
+	}
+	return s.Peers.RosterService.Outdate(ctx, stopped)
+}
+
+// withStandby lists the structures that can have a copy in both sites, and the catalog.
+func (s *Service) withStandby(ctx context.Context) ([]catalog.Record, error) {
+	records, err := s.Catalog.List(ctx)
+	if err != nil {
+		return nil, err
+	}
 	own := s.newest(catalog.ID)
 	records = append(records, catalog.Record{Structure: own.Structure, Incarnation: own.Incarnation})
-	records = slices.DeleteFunc(records, func(r catalog.Record) bool { return s.Host.StandbyObstacle(r.Options.WithDefaults()) != "" })
+	return slices.DeleteFunc(records, func(r catalog.Record) bool { return s.Host.StandbyObstacle(r.Options.WithDefaults()) != "" }), nil
+}
+
+// awaitAll waits for the copies of some structures. It reports whether every leader has confirmed its copy.
+func (s *Service) awaitAll(ctx context.Context, records []catalog.Record) (isConfirmed bool, _ error) {
+	isConfirmed = true
 	for i, err := range rpc.Ask(ctx, rpc.Bounds{Parallel: parallelCopies}, records, s.awaitRecorded) {
-		if err != nil {
-			return true, fmt.Errorf("this data center has no copy of %s: %w", describe(records[i].Structure), err)
+		switch {
+		case isUnconfirmable(err):
+			isConfirmed = false
+		case err != nil:
+			return false, fmt.Errorf("this data center has no copy of %s: %w", describe(records[i].Structure), err)
 		}
 	}
-	return len(records) > 0, nil
+	return isConfirmed, nil
+}
+
+// isUnconfirmable reports whether a leader sees no standby for its group, or runs a release that cannot tell.
+func isUnconfirmable(err error) bool {
+	return errors.Is(err, raftgroup.ErrNoStandby) || errors.Is(err, raftgroup.ErrUpgradeRequired)
 }
 
 // isDrainedHere reports whether no live node of this site takes new replicas.
@@ -91,12 +144,10 @@ func (s *Service) awaitRecorded(ctx context.Context, r catalog.Record) error {
 		attempt, cancel := context.WithTimeout(ctx, shardset.LookupTimeout)
 		err := s.awaitCopy(attempt, r.Group(), r.Nodes(), nil)
 		cancel()
-		needsNone := errors.Is(err, raftgroup.ErrDeleted) || errors.Is(err, raftgroup.ErrNoStandby)
-		cannotTell := errors.Is(err, raftgroup.ErrUpgradeRequired) // its leader runs an earlier release
 		switch {
-		case err == nil, needsNone, cannotTell:
+		case err == nil, errors.Is(err, raftgroup.ErrDeleted):
 			return nil
-		case ctx.Err() != nil:
+		case isUnconfirmable(err), ctx.Err() != nil:
 			return err
 		case r.Structure == catalog.ID:
 			r.Incarnation = s.newest(catalog.ID).Incarnation

@@ -26,8 +26,9 @@ const (
 	checkPause, maxCheckPause = 250 * time.Millisecond, 4 * time.Second
 )
 
-// Readiness keeps a voting node that joined empty unready while a structure that has a quorum waits for it to take
-// over a lost voter. An orchestrator takes readiness as the sign that it may stop the next node.
+// Readiness keeps a voting node unready while a structure that has a quorum waits for it to take over a lost voter.
+// It applies to a node that joined empty, and to one that returns after another directory has run in its place.
+// An orchestrator takes readiness as the sign that it may stop the next node.
 //
 // Unlike Gate.Await it waits for nothing else, such as a structure without a quorum or a full disk elsewhere.
 type Readiness struct {
@@ -72,7 +73,7 @@ func (r Readiness) poll(ctx context.Context) bool {
 }
 
 // Check reports whether no structure waits for this node. Once that is so, and the catalog has a quorum, it clears
-// Identity.TakingOver permanently.
+// Identity.TakingOver.
 func (r Readiness) Check(ctx context.Context) bool {
 	if !r.Dir.Identity().TakingOver {
 		return true
@@ -92,7 +93,11 @@ func (r Readiness) Check(ctx context.Context) bool {
 			return false
 		}
 	}
-	return r.Dir.Change(func(i *datadir.Identity) { i.TakingOver = false }) == nil // a condition reports the disk
+	if r.Dir.Change(func(i *datadir.Identity) { i.TakingOver = false }) != nil {
+		return false // a condition reports the disk
+	}
+	r.Pause.absence.Store(nil)
+	return true
 }
 
 // isAwaited also reports true if it cannot tell.
@@ -111,7 +116,7 @@ func (r Readiness) isAwaited(ctx context.Context, c census) bool {
 		if options == nil {
 			options = r.options(ctx)
 		}
-		if opt := options[s]; opt.Placement().Allows(r.Peers.DataCenter) && r.isNext(s, opt, keep, lacking, c.live) {
+		if opt := options[s]; opt.Placement().Allows(r.Peers.DataCenter) && (r.inherits(voters) || r.isNext(s, opt, keep, lacking, c.live)) {
 			return true
 		}
 	}
@@ -136,6 +141,8 @@ type census struct {
 	running         map[id.Node]bool                       // they have answered
 	live            []placement.Node                       // those that run, and may get a voter
 	groups          map[id.Structure]clusterstatus.Replica // the replica that knows its group's members best
+	near            map[id.Structure]clusterstatus.Replica // the same among the nodes of this site
+	isHeldFar       map[id.Structure]bool                  // a node of another site has reported a replica
 	hasFirstRelease bool                                   // such a node runs, but has no report
 }
 
@@ -149,7 +156,10 @@ func (g Gate) survey(ctx context.Context) census {
 		}
 		return answer
 	})
-	c := census{alive: map[id.Node]bool{}, running: map[id.Node]bool{}, groups: map[id.Structure]clusterstatus.Replica{}}
+	c := census{
+		alive: map[id.Node]bool{}, running: map[id.Node]bool{}, isHeldFar: map[id.Structure]bool{},
+		groups: map[id.Structure]clusterstatus.Replica{}, near: map[id.Structure]clusterstatus.Replica{},
+	}
 	for i, answer := range answers {
 		c.alive[nodes[i].ID] = true
 		if answer == nil {
@@ -161,14 +171,24 @@ func (g Gate) survey(ctx context.Context) census {
 			c.hasFirstRelease = true
 			continue
 		}
+		isFar := g.Peers.Far(nodes[i].ID)
 		for _, replica := range report.Replicas {
-			if best, seen := c.groups[replica.Group.Structure]; !seen || knowsMore(replica, best) {
-				c.groups[replica.Group.Structure] = replica
+			keepBest(c.groups, replica)
+			if isFar {
+				c.isHeldFar[replica.Group.Structure] = true
+			} else {
+				keepBest(c.near, replica)
 			}
 		}
 	}
 	c.live = slices.DeleteFunc(g.Peers.LiveVoters(), func(n placement.Node) bool { return !c.running[n.ID] })
 	return c
+}
+
+func keepBest(groups map[id.Structure]clusterstatus.Replica, replica clusterstatus.Replica) {
+	if best, seen := groups[replica.Group.Structure]; !seen || knowsMore(replica, best) {
+		groups[replica.Group.Structure] = replica
+	}
 }
 
 func knowsMore(a, b clusterstatus.Replica) bool {

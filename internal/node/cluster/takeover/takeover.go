@@ -78,7 +78,8 @@ func (g Gate) find(ctx context.Context) (groups []id.Group, _ error) {
 	}
 	c := g.survey(ctx)
 	for _, r := range records {
-		keep, lacking := c.split(votersOf(c.groups[r.Structure]))
+		voters := votersOf(c.groups[r.Structure])
+		keep, lacking := c.split(voters)
 		if len(keep)+lacking == 0 { // release 0.1 sends no report
 			keep, lacking = c.split(membersOf(r))
 			// A record can be some seconds old. If a member holds no replica, the voter may have moved to a lost node.
@@ -86,7 +87,7 @@ func (g Gate) find(ctx context.Context) (groups []id.Group, _ error) {
 				lacking = max(lacking, 1)
 			}
 		}
-		if lacking > 0 && len(keep) > 0 && g.isNext(r.Structure, r.Options, keep, lacking, c.live) {
+		if lacking > 0 && len(keep) > 0 && (g.inherits(voters) || g.isNext(r.Structure, r.Options, keep, lacking, c.live)) {
 			groups = append(groups, r.Group())
 		}
 	}
@@ -104,6 +105,12 @@ func membersOf(r catalog.Record) []id.Node {
 		return slices.Collect(maps.Values(r.Hint))
 	}
 	return slices.Collect(maps.Values(r.Members))
+}
+
+// inherits reports whether one of the voters has run in this node's place. This node then waits for the group wherever
+// the vote goes. isNext does not cover that, because a directory that has returned is not the newest node.
+func (g Gate) inherits(voters []id.Node) bool {
+	return slices.ContainsFunc(voters, g.Peers.IsPredecessor)
 }
 
 // isNext reports whether this node is one of the best places for the voters that are lacking beside those on keep.

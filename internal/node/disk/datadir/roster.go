@@ -18,6 +18,8 @@ type Peer struct {
 	Gone bool `json:"gone,omitempty"`
 	// Unused says that the peer is down, and that all live voting nodes have confirmed that it is in no group.
 	Unused bool `json:"unused,omitempty"`
+	// Outdated says that the peer's site has confirmed a copy of every structure since this incarnation stopped.
+	Outdated bool `json:"outdated,omitempty"`
 	// Replaced says that this node no longer needs the peer. The record stays so that an old copy does not revive it.
 	Replaced bool `json:"replaced,omitempty"`
 }
