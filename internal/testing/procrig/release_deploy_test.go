@@ -1,0 +1,145 @@
+//go:build system
+
+package procrig
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/released"
+)
+
+// The newer version of the program has added notes. Each version uses one type for its state and its changes.
+type (
+	plainLedger struct{ Amount int }
+	notedLedger struct {
+		Amount int
+		Notes  string
+	}
+)
+
+func (l plainLedger) plus(c plainLedger) plainLedger { return plainLedger{l.Amount + c.Amount} }
+
+func (l notedLedger) plus(c notedLedger) notedLedger {
+	return notedLedger{l.Amount + c.Amount, l.Notes + c.Notes}
+}
+
+// ledger is a version of the program.
+type ledger[L any] interface{ plus(L) L }
+
+type ledgerRequest[L any] struct {
+	ID     string
+	Change L
+}
+
+type ledgerAnswer[L any] struct {
+	State L
+	Err   string
+}
+
+func ledgerServiceName[L any]() string { return fmt.Sprintf("%T", new(L)) }
+
+// ledgerService subscribes at its first call, and stays subscribed until the process ends.
+func ledgerService[L ledger[L]]() Service {
+	var (
+		mu    sync.Mutex
+		typed *copycat.Typed[L, L, L]
+	)
+	machine := copycat.TypedMachine[L, L, L]{Apply: func(state *L, change L, _ copycat.Commit) L {
+		*state = (*state).plus(change)
+		return *state
+	}}
+	return NewService(ledgerServiceName[L](), func(cc copycat.CopyCat, q ledgerRequest[L]) (a ledgerAnswer[L]) {
+		mu.Lock()
+		defer mu.Unlock()
+		ctx, cancel := context.WithTimeout(context.Background(), callPatience*3/4)
+		defer cancel()
+		id, err := copycat.ParseID(q.ID)
+		if err == nil && typed == nil {
+			typed, err = machine.Subscribe(ctx, cc, id)
+		}
+		if err == nil {
+			a.State, err = typed.Propose(ctx, q.Change)
+		}
+		if err != nil {
+			a.Err = err.Error()
+		}
+		return a
+	})
+}
+
+// addToLedger proposes a change from the version of the program that has its type, and returns that version's state.
+func addToLedger[L ledger[L]](t *testing.T, n *Node, s *Structure, change L) L {
+	t.Helper()
+	a, err := Call[ledgerAnswer[L]](n.Process(), ledgerServiceName[L](), ledgerRequest[L]{s.ID, change})
+	if err != nil || a.Err != "" {
+		t.Fatalf("node %d: %v %s", n.Number, err, a.Err)
+	}
+	return a.State
+}
+
+// TestReleaseLeadsADeploy adds a field to a TypedMachine while a node of the newest release leads without a
+// subscription. The canary's data must survive a snapshot, a rollback and the rollout.
+func TestReleaseLeadsADeploy(t *testing.T) {
+	long.Only(t)
+	old := releaseBinary(t, releases[released.Last().Number])
+	t.Parallel()
+	const snapshotEntries = 20
+	r := New(t, Options{SnapshotEntries: snapshotEntries, Seed: newSeed()})
+	leader, stable, canary := r.Nodes[0], r.Nodes[1], r.Nodes[2]
+	leader.Binary = old
+	r.StartAll()
+	s := r.Allocate(leader, 3)
+	r.AwaitVoters(s, 3)
+	catalog(leader, "prefer", s, leader.DataCenter, nil)
+	restart := func(n *Node) {
+		n.Terminate()
+		n.Start()
+		r.AwaitVoters(s, 3)
+	}
+	makeSnapshotDue := func() {
+		r.Leader(s, stable, canary)
+		for range snapshotEntries {
+			addToLedger(t, stable, s, plainLedger{Amount: 1})
+		}
+	}
+
+	addToLedger(t, stable, s, plainLedger{}) // the leader asks the oldest session first
+	addToLedger(t, canary, s, notedLedger{Notes: "in the snapshot"})
+	makeSnapshotDue()
+	r.Wait(time.Minute, "a snapshot on each node", func() (bool, string) {
+		for _, n := range r.Nodes {
+			st, err := n.Status()
+			if x, _ := st.Structure(s.ID); x.Snapshot < snapshotEntries {
+				return false, fmt.Sprintf("node %d: %+v, %v", n.Number, x, err)
+			}
+		}
+		return true, ""
+	})
+	addToLedger(t, canary, s, notedLedger{Notes: ", in the log"})
+
+	// After the rollback, no copy knows the field.
+	restart(canary)
+	addToLedger(t, canary, s, plainLedger{})
+	makeSnapshotDue()
+	for _, n := range r.Others(leader) {
+		r.Wait(time.Minute, "the warning of an incomplete copy", func() (bool, string) {
+			log := n.Log()
+			return strings.Contains(log, "a copy is incomplete"), log
+		})
+	}
+
+	want := notedLedger{Amount: 2 * snapshotEntries, Notes: "in the snapshot, in the log"}
+	for _, n := range r.Others(leader) {
+		restart(n)
+		if got := addToLedger(t, n, s, notedLedger{}); got != want {
+			t.Errorf("after the rollout node %d has %+v, want %+v", n.Number, got, want)
+		}
+	}
+}
