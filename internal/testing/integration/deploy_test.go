@@ -144,7 +144,7 @@ func TestIncompleteCopyLeavesSnapshotsToTheCanary(t *testing.T) {
 			d.t.Fatalf("an empty field raises %v", c)
 		}
 		d.propose(canary, 25, notedChange)
-		d.expectSnapshot(10*time.Second, true) // the two old copies do not outvote the canary
+		d.expectSnapshot(3*time.Second, true) // the digests of the old copies neither outvote nor delay the canary
 		c := d.condition(copycat.ConditionCopyIncomplete)
 		if text := c.String(); c.Severity != copycat.SeverityWarning || !strings.Contains(text, `"Note"`) || strings.Contains(text, "secret") {
 			d.t.Errorf("the condition is %v", c)

@@ -10,14 +10,27 @@ import (
 
 // refuseSnapshot proposes that the subscription will not produce the requested snapshot, until the log has that refusal.
 func (s *Session) refuseSnapshot(g *Replica) {
-	request, failed := g.state.Request, s.port.FailedMake()
-	isAsked := request != nil && request.Session == s.prop.Session && !g.store.refusals.IsRefused(g.state)
-	if !isAsked || failed < request.Index || failed == subscription.NeverMakes {
+	if refusal := s.dueRefusal(g); refusal == nil {
 		s.refusing = retry.Backoff{}
 	} else if s.refusing.Take(g.now, openRetry) {
-		refusal := &grouppb.SnapshotRefusal{Session: request.Session, Index: request.Index, Incomplete: s.port.DeclinedMake() == request.Index}
 		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Refusal: refusal})
 	}
+}
+
+// dueRefusal returns the refusal that the log lacks, or nil. An incomplete copy that withholds its digest also refuses
+// once without being asked, so that the producer does not wait for its vote.
+func (s *Session) dueRefusal(g *Replica) *grouppb.SnapshotRefusal {
+	request, session, failed := g.state.Request, s.prop.Session, s.port.FailedMake()
+	switch {
+	case request == nil || session == 0 || failed == subscription.NeverMakes:
+	case request.Session != session:
+		if s.port.AbstainedAt() == request.Index && !g.store.refusals.HasRefused(session) {
+			return &grouppb.SnapshotRefusal{Session: session, Index: request.Index, Incomplete: true}
+		}
+	case failed >= request.Index && !g.store.refusals.IsRefused(g.state):
+		return &grouppb.SnapshotRefusal{Session: session, Index: request.Index, Incomplete: s.port.DeclinedMake() == request.Index}
+	}
+	return nil
 }
 
 // followRefusals asks the next subscriber after one has refused a snapshot.

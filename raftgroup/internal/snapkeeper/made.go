@@ -120,7 +120,7 @@ func (k *Keeper) Review(f Facts, r Review) []Action {
 		return e.actions
 	}
 	switch wait, ok := k.made.check.Verdict(k.made.ref, r.Voter, f.State, f.HasLeader, f.Now); {
-	case wait && !e.awaitsOnlyLostSite(r.Subscribers):
+	case wait && !e.awaitsOnlyLostSite(r.Subscribers) && !e.awaitsOnlyIncomplete():
 	case !ok:
 		e.do(Warn{Message: "snapshot discarded: the digests do not confirm it", Index: k.made.ref.Index})
 		e.dropMade()
@@ -142,6 +142,14 @@ func (e *event) awaitsOnlyLostSite(subscribers []Subscriber) bool {
 		n, live := e.Gossip.LiveNode(s.Node)
 		isLost := !live || s.Silent && n.DataCenter == e.ProducerSite()
 		return !isLost && e.State.Digests.Accepts(s.ID, e.made.ref.Index)
+	})
+}
+
+// awaitsOnlyIncomplete reports whether the digests that the snapshot lacks are all of incomplete copies, which do not vote.
+func (e *event) awaitsOnlyIncomplete() bool {
+	return !slices.ContainsFunc(e.State.Sessions.Sorted(), func(s *grouplog.Session) bool {
+		abstains := s.ID != e.made.ref.Maker && e.Refusals.responseOf(s.ID).incomplete
+		return !abstains && e.State.Digests.Accepts(s.ID, e.made.ref.Index)
 	})
 }
 

@@ -63,7 +63,7 @@ func (rs *Refusals) Requested(st *grouplog.State, o *grouplog.Outcome, now time.
 		maps.DeleteFunc(s.sessions, func(session uint64, _ response) bool { return !st.IsLive(session) })
 	}
 	if isRefusal {
-		s.noteRefusal(*o.Refusal)
+		s.noteRefusal(*o.Refusal, st.Request)
 	} else {
 		s.noteRequest(o)
 	}
@@ -82,11 +82,12 @@ func (s *search) noteRequest(o *grouplog.Outcome) {
 	}
 }
 
-func (s *search) noteRefusal(refusal grouppb.SnapshotRefusal) {
+func (s *search) noteRefusal(refusal grouppb.SnapshotRefusal, pending *grouplog.SnapshotRequest) {
 	if r := s.sessions[refusal.Session]; refusal.Index > r.refused {
 		s.sessions[refusal.Session] = response{asked: max(r.asked, refusal.Index), refused: refusal.Index, incomplete: refusal.Incomplete}
 	}
-	if refusal.Index > s.last.Index {
+	isUnasked := refusal.Index == pending.Index && refusal.Session != pending.Session
+	if refusal.Index > s.last.Index && !isUnasked {
 		s.last = refusal
 	}
 }
@@ -101,6 +102,16 @@ func (rs *Refusals) Announced() {
 // IsRefused reports whether the producer of the pending request has refused it. st may be nil.
 func (rs *Refusals) IsRefused(st *grouplog.State) bool {
 	return rs.LastRefuser(st) != 0 && rs.search.last.Index == st.Request.Index
+}
+
+// HasRefused reports whether a session has refused any request since the last snapshot.
+func (rs *Refusals) HasRefused(session uint64) bool { return rs.responseOf(session).refused != 0 }
+
+func (rs *Refusals) responseOf(session uint64) response {
+	if rs.search == nil {
+		return response{}
+	}
+	return rs.search.sessions[session]
 }
 
 // Attempt returns the attempt number with which a request stays in the current round.

@@ -338,3 +338,16 @@ func TestOnlyAFileWithoutAHolderNeedsTheLastResort(t *testing.T) {
 	s.check(!needs(errors.Join(snapfiles.ErrNothingCame, api.ErrBusy)), "a busy node may have the file")
 	s.check(needs(snapfiles.ErrNothingCame), "the file is lost")
 }
+
+func TestSnapshotAwaitsNoDigestFromAnIncompleteCopy(t *testing.T) {
+	s := newScript(t, "aaa", 1)
+	ref := s.request(1)
+	s.keeper.Made(s.facts(), Product{Ref: ref, HasDigest: true})
+	s.vote("a")
+	for _, session := range []uint64{2, 3} {
+		s.expect(s.review(1, 2, 3), "")
+		s.refuse(&grouplog.SnapshotRequest{Session: session, Index: ref.Index}, true)
+	}
+	s.check(!s.refusals.IsRefused(s.state()), "the producer has not refused")
+	s.expect(s.review(1, 2, 3), "announce A")
+}

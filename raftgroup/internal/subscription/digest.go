@@ -12,12 +12,15 @@ import (
 // before the session are being replayed, and are not compared.
 func (m *machine) takeDigest(at *grouplog.State, session uint64) {
 	digester, ok := m.cfg.Machine.(api.Digester)
-	isComparable := ok && m.broken == nil && !m.isIncomplete()
-	if !isComparable || session == 0 || session > at.Index {
+	if !ok || m.broken != nil || session == 0 || session > at.Index {
 		return
 	}
 	var digest []byte
 	if m.call("StateDigest", func() error { digest = m.hideDigest(at, digester.StateDigest()); return nil }) != nil || digest == nil {
+		return
+	}
+	if m.isIncomplete() {
+		m.obstacles.abstainedAt.Store(at.Index)
 		return
 	}
 	votes := m.recentDigests()

@@ -64,3 +64,6 @@ func (m *machine) followOwnSnapshot(at *grouplog.State) {
 
 // DeclinedMake is the index of the last snapshot request that the subscription declined because its copy is incomplete.
 func (p Port) DeclinedMake() uint64 { return p.s.obstacles.declinedMake.Load() }
+
+// AbstainedAt is the index of the last snapshot request at which it withheld its digest for that reason.
+func (p Port) AbstainedAt() uint64 { return p.s.obstacles.abstainedAt.Load() }

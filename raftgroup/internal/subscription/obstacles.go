@@ -18,6 +18,7 @@ type obstacles struct {
 
 	failedMake   atomic.Uint64 // index of the last request for a snapshot that it has failed at
 	declinedMake atomic.Uint64 // the same, if the reason was an incomplete copy
+	abstainedAt  atomic.Uint64 // index of the last request at which an incomplete copy withheld its digest
 
 	incomplete     atomic.Pointer[error] // what the copy has dropped
 	failedRestores atomic.Int32          // calls of Restore since the last one that succeeded
