@@ -1,6 +1,7 @@
 package copycat
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -88,7 +89,7 @@ func (t *Typed[S, C, R]) encode(change C) ([]byte, error) {
 		data = []byte{}
 	}
 	if _, isJSON := t.machine.spec.ChangeCodec.(JSONCodec[C]); !isJSON { // JSONCodec.Encode has decoded it already
-		_, err = t.machine.decode(data)
+		_, err = t.machine.decode(bytes.Clone(data)) // a codec may work in place
 	}
 	return data, err
 }

@@ -52,6 +52,28 @@ func TestTypedMachine(t *testing.T) {
 	})
 }
 
+// inPlaceCodec overwrites what it decodes.
+type inPlaceCodec struct{ stringCodec }
+
+func (inPlaceCodec) Decode(data []byte) (string, error) {
+	defer clear(data)
+	return string(data), nil
+}
+
+func TestTypedChangeSurvivesItsCheck(t *testing.T) {
+	inVirtualCluster(t, 100, func(t *testing.T, c virtualCluster) {
+		typed, err := TypedMachine[string, string, string]{
+			Apply:       func(s *string, change string, _ Commit) string { *s += change; return *s },
+			ChangeCodec: inPlaceCodec{},
+		}.Subscribe(c.ctx(), c.node(0), &c.id)
+		c.expect(err, nil)
+		c.expect(typed.Send(c.ctx(), "a"), nil)
+		if got, err := typed.Propose(c.ctx(), "b"); got != "ab" || err != nil {
+			t.Fatalf("the state is %q, %v", got, err)
+		}
+	})
+}
+
 type oneWayCodec struct{}
 
 func (oneWayCodec) Encode(float64) ([]byte, error) { return nil, nil }
