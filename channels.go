@@ -176,7 +176,7 @@ func (c *Channels) Err() error { return c.handle.ExplainEnd(c.sub.Err()) }
 // confirmed or reported. Keep the loop running until Commits closes.
 //
 // If ctx ends first, the error is that of ctx. The subscription continues to settle those changes, unless the loop
-// stalls: it has unconfirmed changes, and neither receives nor confirms one for three seconds. The subscription then ends
-// as at Shutdown: Errors reports each pending change, the copy may lack committed changes, and Err says so.
+// stalls: it has unconfirmed changes, and neither receives nor confirms one for three seconds, or its provider blocks for that long.
+// The subscription then ends as at Shutdown: Errors reports each pending change, the copy may lack committed changes, and Err says so.
 // Another call before that waits anew. A later one returns the same error.
 func (c *Channels) Unsubscribe(ctx context.Context) error { return c.handle.Unsubscribe(ctx) }

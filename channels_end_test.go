@@ -94,6 +94,22 @@ func TestChannelsUnsubscribeAbandonsOnlyAStalledLoop(t *testing.T) {
 	})
 }
 
+func TestChannelsUnsubscribeAbandonsABlockedProvider(t *testing.T) {
+	simulate(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		results := make(chan []byte, 1)
+		defer close(results)
+		results <- nil // the base
+		ch := rig.Must(copycat.SubscribeToDataStructureWith(ctx, c.Node(0), textID, func() ([]byte, error) { return <-results, nil }))(t)
+		ch.Proposals() <- []byte("a")
+		<-ch.Commits()
+		ch.Applied()
+		time.Sleep(3 * time.Second)
+		rig.Is(t, ch.Unsubscribe(forASecond(t)), context.DeadlineExceeded)
+		time.Sleep(6 * time.Second)
+		rig.Is(t, ch.Err(), copycat.ErrSlowConsumer)
+	}, func(cfg *copycat.Config) { cfg.SnapshotEntries = 1 })
+}
+
 func TestChannelsUnsubscribeAgainWithMoreTime(t *testing.T) {
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		a := runText(ctx, t, c.Node(0))

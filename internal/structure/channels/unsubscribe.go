@@ -85,7 +85,9 @@ func (u *unsubscribeCalls) end(err error, h *Handle) {
 		}
 		stalledFor += stallCheck
 		// A loop that has confirmed everything is waiting for the group, for example for a quorum.
-		if now := h.Progress(); now != seen || now.Confirmed == now.Sent {
+		// A provider may be waiting for the loop.
+		now := h.Progress()
+		if awaitsProgram := now.Confirmed < now.Sent || h.providing.Load(); now != seen || !awaitsProgram {
 			seen, stalledFor = now, 0
 		}
 		if stalledFor < stallLimit {
