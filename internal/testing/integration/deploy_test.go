@@ -183,6 +183,50 @@ func TestIncompleteCopyKeepsTheLogThroughAFullDiskAndARestore(t *testing.T) {
 	})
 }
 
+func TestIncompleteJobLeavesNoSnapshotToAStub(t *testing.T) {
+	long.Medium(t)
+	simulateDeploy(t, 1, 20, func(d *deployment) {
+		job := runVersion(d, d.Node(0), plainVersion)
+		_, err := d.Node(0).Subscribe(deployedID, statelessMachine{})
+		d.check(err)
+		d.propose(job, 25, notedChange)
+		time.Sleep(10 * time.Second)
+		d.check(job.Unsubscribe(d.t.Context()))
+		d.expectSnapshot(65*time.Minute, false)
+		d.expectNotes(d.Node(0), 1)
+		d.expectSnapshot(10*time.Second, true)
+	})
+}
+
+// slowWriter takes the time in delay to write its next snapshot.
+type slowWriter struct {
+	statelessMachine
+	delay atomic.Int64
+}
+
+func (m *slowWriter) Capture() (func(io.Writer) error, error) {
+	return func(w io.Writer) error {
+		time.Sleep(time.Duration(m.delay.Swap(0)))
+		_, err := w.Write([]byte{1})
+		return err
+	}, nil
+}
+
+func TestRequestDuringAWriteIsRefusedAfterIt(t *testing.T) {
+	simulateDeploy(t, 1, 20, func(d *deployment) {
+		m := new(slowWriter)
+		sub, err := d.Node(0).Subscribe(deployedID, m)
+		d.check(err)
+		d.propose(sub, 1, `{}`)
+		m.delay.Store(int64(35 * time.Second)) // the leader asks again after 30 seconds
+		d.propose(sub, 20, `{}`)
+		d.expectSnapshot(40*time.Second, true)
+		ctx, cancel := context.WithTimeout(d.t.Context(), 5*time.Second)
+		defer cancel()
+		d.check(sub.Unsubscribe(ctx))
+	})
+}
+
 func TestUndecodableChangeNeedsDiscardUnknown(t *testing.T) {
 	simulateDeploy(t, 1, 20, func(d *deployment) {
 		d.propose(runVersion(d, d.Node(0), plainVersion), 25, `{"Amount":1.2345}`)

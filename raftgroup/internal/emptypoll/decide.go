@@ -46,6 +46,7 @@ type Facts struct {
 	LastIndex  uint64       // of the last snapshot
 	LogBytes   int64        // after the last snapshot
 	DiskShort  bool         // on this node
+	HasState   bool         // a copy with state has declined this snapshot
 	// Urgent says that the snapshot frees the space of deleted data, or retires a key. It does not wait for subscribers
 	// that have unsubscribed, or that only the last snapshot's bytes suggest.
 	Urgent bool
@@ -69,7 +70,7 @@ func (t *Tally) Decide(f Facts) (_ Action, session uint64) {
 	if f.LastIndex > 0 && f.LastIndex == t.stateless {
 		f.Last = WasEmpty // also if this replica has yet to fetch it
 	}
-	awaitsAbsent := t.awaitsAbsent(f)
+	awaitsAbsent := f.HasState || t.awaitsAbsent(f)
 	if awaitsAbsent {
 		t.polls = 0 // the subscriber that returns must be asked, however many polls there were without it
 	}

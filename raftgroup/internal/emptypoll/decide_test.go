@@ -71,6 +71,7 @@ func TestDecide(t *testing.T) {
 			"after an hour":                 {log{held}, Facts{Now: later}, Adopt},
 			"a later exit":                  {log{held, expiredLater}, Facts{Now: later, Others: down}, Adopt},
 			"long log":                      {nil, Facts{LogBytes: absentLogLimit}, Adopt},
+			"declined":                      {log{held}, Facts{HasState: true, Now: later, DiskShort: true}, Wait},
 			"short disk":                    {nil, Facts{DiskShort: true}, Adopt},
 			"urgent":                        {log{closed}, Facts{Urgent: true}, Adopt},
 			"urgent, and down":              {nil, Facts{Urgent: true, Others: down}, Wait},

@@ -23,6 +23,7 @@
 //
 // The wait ends at 512 MiB of log, when the disk is short, or an hour after the first result that was held back. A later exit does not
 // renew that hour, except that of a subscriber which has left a poll unanswered. A subscriber without a provider never counts.
+// The wait has no limit once an incomplete copy has declined the snapshot, because the empty result is then certainly wrong.
 //
 // The answers travel in the log, but are not part of the applied state. A replica that has missed some asks again.
 // Each replica measures the hour by its own clock, so a replica that restarts waits longer, and never shorter.

@@ -200,7 +200,7 @@ func (ss *sessions) keepsAsMaker(g *Replica, sub *Session) bool {
 		return false // its empty snapshot waits for other subscribers
 	case k.request <= sub.movedAt && k.request > max(g.snaps.Unannounced().Index, g.state.Announced.Ref.Index):
 		return false // it was lost with the previous replica
-	case asked && request.Index == k.request:
+	case asked && request.Index == k.request && !g.store.refusals.IsRefused(g.state):
 		// Delivery has to come there as that session, and make it, in the time that any maker has.
 		if g.now.Sub(k.namedAt) < g.host.SnapshotTimeout {
 			k.since = g.now

@@ -27,7 +27,8 @@ func (s *Session) dueRefusal(g *Replica) *grouppb.SnapshotRefusal {
 		if s.port.AbstainedAt() == request.Index && !g.store.refusals.HasRefused(session) {
 			return &grouppb.SnapshotRefusal{Session: session, Index: request.Index, Incomplete: true}
 		}
-	case failed >= request.Index && !g.store.refusals.IsRefused(g.state):
+	case g.store.refusals.IsRefused(g.state):
+	case failed >= request.Index, s.port.HasSkippedMake(request.Index) && g.snaps.Unannounced().Maker != session:
 		return &grouppb.SnapshotRefusal{Session: session, Index: request.Index, Incomplete: s.port.DeclinedMake() == request.Index}
 	}
 	return nil

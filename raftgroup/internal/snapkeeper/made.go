@@ -166,6 +166,7 @@ func (e *event) confirmEmpty(r *Review) bool {
 		Others:     e.othersWithState(r.Subscribers),
 		Last:       e.made.last.content(last.Index),
 		LastIndex:  last.Index,
+		HasState:   e.Refusals.wasDeclined(),
 		Urgent:     e.State.IsRotationPending() || r.ReportsSize,
 		LogBytes:   e.State.StoredBytes() - last.Size,
 		DiskShort:  e.isDiskShort(),

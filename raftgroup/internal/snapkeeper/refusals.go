@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 )
 
 // A subscriber that fails to produce a snapshot, or declines because its copy is incomplete, commits a refusal.
@@ -26,10 +27,12 @@ type search struct {
 	sessions   map[uint64]response
 	round      round
 	last       grouppb.SnapshotRefusal // of the newest request that was refused
+	declined   bool                    // an incomplete copy has refused, which proves that there is state
 	lastResort uint64                  // index of the newest request of that kind
 	pressedAt  uint64                  // the first index after this replica noticed the pressure; 0: there is none
 	wait       wait
 	changedAt  time.Time // when the last request or refusal was applied
+	dueSince   time.Time // when Continue has first found a request to propose since then
 	proposedAt time.Time // when Continue has proposed a request since then
 }
 
@@ -57,7 +60,7 @@ func (rs *Refusals) Requested(st *grouplog.State, o *grouplog.Outcome, now time.
 		rs.search = &search{sessions: make(map[uint64]response)}
 	}
 	s := rs.search
-	s.changedAt, s.proposedAt = now, time.Time{}
+	s.changedAt, s.dueSince, s.proposedAt = now, time.Time{}, time.Time{}
 	if s.round.first == 0 || s.round.attempt != st.Request.Attempt {
 		s.round = round{attempt: st.Request.Attempt, first: st.Request.Index, began: now}
 		maps.DeleteFunc(s.sessions, func(session uint64, _ response) bool { return !st.IsLive(session) })
@@ -86,6 +89,7 @@ func (s *search) noteRefusal(refusal grouppb.SnapshotRefusal, pending *grouplog.
 	if r := s.sessions[refusal.Session]; refusal.Index > r.refused {
 		s.sessions[refusal.Session] = response{asked: max(r.asked, refusal.Index), refused: refusal.Index, incomplete: refusal.Incomplete}
 	}
+	s.declined = s.declined || refusal.Incomplete
 	isUnasked := refusal.Index == pending.Index && refusal.Session != pending.Session
 	if refusal.Index > s.last.Index && !isUnasked {
 		s.last = refusal
@@ -106,6 +110,8 @@ func (rs *Refusals) IsRefused(st *grouplog.State) bool {
 
 // HasRefused reports whether a session has refused any request since the last snapshot.
 func (rs *Refusals) HasRefused(session uint64) bool { return rs.responseOf(session).refused != 0 }
+
+func (rs *Refusals) wasDeclined() bool { return rs.search != nil && rs.search.declined }
 
 func (rs *Refusals) responseOf(session uint64) response {
 	if rs.search == nil {
@@ -141,13 +147,13 @@ func (rs *Refusals) LastRefuser(st *grouplog.State) uint64 {
 // because that process may have ended, and leaves it the time of one retry.
 func (rs *Refusals) Continue(f Facts, c Candidates, retry time.Duration) []Action {
 	s := rs.search
-	refuser := f.State.Sessions.Live[s.last.Session]
-	hasTurn := refuser != nil && refuser.Node == f.Node || f.Now.Sub(s.changedAt) >= retry
-	if !hasTurn || f.Now.Sub(s.proposedAt) < retry {
-		return nil
-	}
 	request := rs.next(f, c)
-	if request == nil {
+	sched.TrackSince(&s.dueSince, request != nil, f.Now)
+	hasTurn := f.Now.Sub(s.changedAt) >= retry
+	if refuser := f.State.Sessions.Live[s.last.Session]; refuser != nil {
+		hasTurn = refuser.Node == f.Node || f.Now.Sub(s.dueSince) >= retry
+	}
+	if request == nil || !hasTurn || f.Now.Sub(s.proposedAt) < retry {
 		return nil
 	}
 	s.proposedAt = f.Now

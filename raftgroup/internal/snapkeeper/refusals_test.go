@@ -30,6 +30,14 @@ func (s *script) continueAfter(d time.Duration) []Action {
 	return s.refusals.Continue(s.facts(), s.candidates(), patience.Retry)
 }
 
+// continueInTurn also ticks after the time that a leader leaves to the replica of the last refuser.
+func (s *script) continueInTurn() []Action {
+	if actions := s.continueAfter(patience.Retry); actions != nil {
+		return actions
+	}
+	return s.continueAfter(patience.Retry)
+}
+
 func (s *script) proposeAll(actions []Action) {
 	for _, action := range actions {
 		if request, ok := action.(Request); ok {
@@ -41,7 +49,7 @@ func (s *script) proposeAll(actions []Action) {
 // expectNext checks the request that continues the round, and commits it.
 func (s *script) expectNext(want string) {
 	s.t.Helper()
-	actions := s.continueAfter(patience.Retry)
+	actions := s.continueInTurn()
 	s.expect(actions, want)
 	s.proposeAll(actions)
 }
@@ -82,6 +90,7 @@ func TestRoundAsksEachSessionOnceAndThenOnlyNewOnes(t *testing.T) {
 	s.check(s.isRoundOver(), "the round is over")
 	session := s.subscribe(2)
 	s.check(!s.isRoundOver(), "the round continues")
+	s.expect(s.continueAfter(0), "") // the replica of session 3 asks first, or else the newcomer is asked twice
 	s.expectNext(fmt.Sprint("ask ", session))
 }
 
@@ -259,7 +268,7 @@ func TestDelayedLastResort(t *testing.T) {
 			s.playRound(s.decline, s.decline)
 			s.check(!s.refusals.IsLastResort(s.end().Request.Index), "an ordinary request is no last resort")
 			s.isRotating = true
-			delayed := s.continueAfter(0)
+			delayed := s.continueInTurn()
 			s.expect(delayed, "ask 1 as the last resort")
 			c.meanwhile(s)
 			s.proposeAll(delayed)
@@ -275,7 +284,6 @@ func TestSilenceCountsOnlyUnderPressureAndALeader(t *testing.T) {
 	s.playRound(s.decline, func() {})
 	s.expect(s.continueAfter(time.Hour), "")
 	s.isRotating = true
-	s.expectNext("")
 	s.expectNext("ask 2")
 	s.isLeaderless = true
 	s.continueAfter(time.Hour)

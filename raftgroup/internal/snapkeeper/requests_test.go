@@ -27,7 +27,7 @@ func (s *script) failRound() {
 	s.t.Helper()
 	for range 3 {
 		s.fail()
-		s.proposeAll(s.continueAfter(patience.Retry))
+		s.proposeAll(s.continueInTurn())
 	}
 	s.check(s.isRoundOver(), "the round is over")
 }

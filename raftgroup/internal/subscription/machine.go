@@ -221,6 +221,7 @@ func (m *machine) capture(r *rendezvous) {
 		return // an older leader has asked
 	}
 	if m.broken != nil || m.writing.Load() {
+		m.obstacles.skippedMake.Store(r.state.Index)
 		return // the one before is being written still
 	}
 	if m.isIncomplete() && !r.lastResort {

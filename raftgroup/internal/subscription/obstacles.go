@@ -18,6 +18,7 @@ type obstacles struct {
 
 	failedMake   atomic.Uint64 // index of the last request for a snapshot that it has failed at
 	declinedMake atomic.Uint64 // the same, if the reason was an incomplete copy
+	skippedMake  atomic.Uint64 // index of the last request that came while an earlier snapshot was being written
 	abstainedAt  atomic.Uint64 // index of the last request at which an incomplete copy withheld its digest
 
 	incomplete     atomic.Pointer[error] // what the copy has dropped

@@ -64,6 +64,12 @@ func (p Port) CatchingUpFrom() uint64 { return p.s.delivery.catchingUpFrom.Load(
 // FailedMake is the index of the last snapshot request that the subscription failed at, or NeverMakes.
 func (p Port) FailedMake() uint64 { return p.s.obstacles.failedMake.Load() }
 
+// HasSkippedMake reports whether the request at an index came while an earlier snapshot was being written, and that
+// write has ended.
+func (p Port) HasSkippedMake(index uint64) bool {
+	return p.s.obstacles.skippedMake.Load() == index && !p.s.machine.writing.Load()
+}
+
 // SetGroup notes which group has taken the subscription on; not after its end.
 func (p Port) SetGroup(g Source) bool {
 	defer p.s.quorum.noteReplica()
