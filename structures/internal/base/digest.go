@@ -13,15 +13,11 @@ type Digest uint64
 
 // Hash returns the digest of one element.
 func Hash(key string, value []byte, numbers ...uint64) Digest {
-	return hash(key, xxhash.Sum64(value), numbers)
+	return HashWithSum(key, xxhash.Sum64(value), numbers...)
 }
 
-// HashString is Hash for a value in a string.
-func HashString(key, value string, numbers ...uint64) Digest {
-	return hash(key, xxhash.Sum64String(value), numbers)
-}
-
-func hash(key string, valueSum uint64, numbers []uint64) Digest {
+// HashWithSum is Hash for a value whose xxhash is known.
+func HashWithSum(key string, valueSum uint64, numbers ...uint64) Digest {
 	var scratch [96]byte
 	b := binary.LittleEndian.AppendUint64(scratch[:0], xxhash.Sum64String(key))
 	b = binary.LittleEndian.AppendUint64(b, valueSum)

@@ -209,7 +209,7 @@ func (m *Machine) Extract(key string) Record {
 // track adds an entry to the derived state.
 func (m *Machine) track(key string, r Record) {
 	meta, value := r.Unpack()
-	m.digest += meta.digest(key, value)
+	m.digest += r.digest(key)
 	m.bytes += entrySize(key, value)
 	m.deadlines.add(meta.Expires, key)
 	m.sessions.add(meta.Session, key)
@@ -218,7 +218,7 @@ func (m *Machine) track(key string, r Record) {
 
 func (m *Machine) untrack(key string, r Record) {
 	meta, value := r.Unpack()
-	m.digest -= meta.digest(key, value)
+	m.digest -= r.digest(key)
 	m.bytes -= entrySize(key, value)
 	m.deadlines.remove(meta.Expires, key)
 	m.sessions.remove(meta.Session, key)

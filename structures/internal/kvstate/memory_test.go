@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
@@ -52,4 +53,27 @@ func TestHeapHasEachVersionOnce(t *testing.T) {
 			t.Errorf("want at most %d bytes", limit)
 		}
 	}
+}
+
+func TestRenewDoesNotCopyTheValue(t *testing.T) {
+	const renewals = 100
+	m, key := NewMachine(), []byte("k")
+	write := func(w *kvpb.Write) {
+		out := m.Execute(copycat.Commit{Time: time.Unix(0, 0)}, &kvpb.Command{Writes: []*kvpb.Write{w}})
+		modelrig.Equal(t, out.Applied, true)
+	}
+	write(&kvpb.Write{Key: key, Value: make([]byte, 500_000), Ttl: 1})
+	view := m.Entries.Clone()
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for i := range int64(renewals) {
+		write(&kvpb.Write{Type: kvpb.Write_RENEW, Key: key, Ttl: i + 1})
+	}
+	runtime.ReadMemStats(&after)
+	if each := (after.TotalAlloc - before.TotalAlloc) / renewals; each > 2000 {
+		t.Errorf("a renewal allocates %d bytes", each)
+	}
+	modelrig.Equal(t, m.Entries.Get("k").Meta().Expires, renewals)
+	modelrig.Equal(t, view.Get("k").Meta().Expires, 1)
+	modelrig.Equal(t, m.History.Events[0].After.Meta().Expires, 1)
 }

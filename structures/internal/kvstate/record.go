@@ -3,20 +3,34 @@ package kvstate
 import (
 	"encoding/binary"
 	"strings"
+	"unsafe"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 )
 
-// Record is one version of a key: its Meta as varints, and then its value. That is one immutable allocation
-// without pointers, which the table, its clones and the history share. The layout is never stored or sent.
+// Record is one version of a key. All of it but the deadline is in one immutable allocation without pointers, which
+// the table, its clones, the history and the record's renewals share. The layout is never stored or sent:
+//
+//	varint  the length of the rest
+//	varints the Meta without Expires
+//	varint  the value's hash, or 0 if it is not cached
+//	bytes   the value
+//
+// The allocation holds its own length, so that a Record takes two words. With a string in place of the pointer,
+// each key and each event would take 16 more bytes. The operator == compares identity, so use it only with Absent.
 //
 // The key is a separate string. All versions share it, and a caller that keeps a key does not pin a value.
-type Record string
+type Record struct {
+	data    unsafe.Pointer // set by NewRecord, and read by packed
+	expires int64
+}
 
 // Absent is the record of a key that does not exist.
-const Absent Record = ""
+var Absent Record
 
 // Meta is what a record holds beside the value.
 type Meta struct {
@@ -27,51 +41,70 @@ type Meta struct {
 }
 
 const (
-	metaNumbers  = 6
-	maxMetaBytes = metaNumbers * binary.MaxVarintLen64
+	// packedNumbers is the number of varints between the length and the value.
+	packedNumbers = 6
+	// cacheHashFrom is the size from which a value's hash is cached. It bounds what a renewal hashes for the digest.
+	cacheHashFrom = 1024
 )
 
-// appendTo encodes Created as a difference, because revisions are large after a restore.
-func (m Meta) appendTo(b []byte) []byte {
-	for _, n := range [metaNumbers]uint64{m.Revision, m.Revision - m.Created, m.Version, uint64(m.Expires), uint64(m.Session), m.Lease} {
-		b = binary.AppendUvarint(b, n)
+// NewRecord copies value into a record.
+func NewRecord(m Meta, value []byte) Record {
+	var hash uint64
+	if len(value) >= cacheHashFrom {
+		hash = xxhash.Sum64(value)
 	}
-	return b
+	numbers := make([]byte, 0, packedNumbers*binary.MaxVarintLen64)
+	// Created is a difference, because revisions are large after a restore.
+	for _, n := range [packedNumbers]uint64{m.Revision, m.Revision - m.Created, m.Version, uint64(m.Session), m.Lease, hash} {
+		numbers = binary.AppendUvarint(numbers, n)
+	}
+	length := binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen64), uint64(len(numbers)+len(value)))
+	var b strings.Builder
+	b.Grow(len(length) + len(numbers) + len(value))
+	b.Write(length)
+	b.Write(numbers)
+	b.Write(value)
+	return Record{unsafe.Pointer(unsafe.StringData(b.String())), m.Expires}
 }
 
-func (m Meta) digest(key, value string) base.Digest {
-	d := base.HashString(key, value, m.Revision, m.Created, m.Version, uint64(m.Expires), uint64(m.Session))
+// packed returns the bytes after the length, or "" for Absent.
+func (r Record) packed() string {
+	if r.data == nil {
+		return ""
+	}
+	const shortest = 1 + packedNumbers // every allocation has this many bytes, which hold any length below 2^49
+	length, rest := cutUvarint(unsafe.String((*byte)(r.data), shortest))
+	return unsafe.String((*byte)(unsafe.Add(r.data, shortest-len(rest))), length)
+}
+
+// withDeadline returns r with another Expires. It copies nothing.
+func (r Record) withDeadline(expires int64) Record { return Record{r.data, expires} }
+
+// Unpack returns the record's parts without copying the value. Those of Absent are zero.
+func (r Record) Unpack() (_ Meta, value string) {
+	m, _, value := r.parts()
+	return m, value
+}
+
+func (r Record) parts() (_ Meta, cachedHash uint64, value string) {
+	var n [packedNumbers]uint64
+	value = r.packed()
+	for i := range n {
+		n[i], value = cutUvarint(value)
+	}
+	return Meta{Revision: n[0], Created: n[0] - n[1], Version: n[2], Expires: r.expires, Session: copycat.SessionID(n[3]), Lease: n[4]}, n[5], value
+}
+
+func (r Record) digest(key string) base.Digest {
+	m, hash, value := r.parts()
+	if hash == 0 {
+		hash = xxhash.Sum64String(value)
+	}
+	d := base.HashWithSum(key, hash, m.Revision, m.Created, m.Version, uint64(m.Expires), uint64(m.Session))
 	if m.Lease != 0 {
 		d += base.Hash(key, nil, m.Lease)
 	}
 	return d
-}
-
-// NewRecord copies value into a record.
-func NewRecord(m Meta, value []byte) Record {
-	numbers := m.appendTo(make([]byte, 0, maxMetaBytes))
-	var b strings.Builder
-	b.Grow(len(numbers) + len(value))
-	b.Write(numbers)
-	b.Write(value)
-	return Record(b.String())
-}
-
-// withDeadline returns a copy of r with another Expires.
-func (r Record) withDeadline(expires int64) Record {
-	m, value := r.Unpack()
-	m.Expires = expires
-	return Record(string(m.appendTo(make([]byte, 0, maxMetaBytes))) + value)
-}
-
-// Unpack returns the record's parts without copying the value. Those of Absent are zero.
-func (r Record) Unpack() (_ Meta, value string) {
-	var n [metaNumbers]uint64
-	value = string(r)
-	for i := range n {
-		n[i], value = cutUvarint(value)
-	}
-	return Meta{Revision: n[0], Created: n[0] - n[1], Version: n[2], Expires: int64(n[3]), Session: copycat.SessionID(n[4]), Lease: n[5]}, value
 }
 
 // cutUvarint is binary.Uvarint for a string.
@@ -87,7 +120,7 @@ func cutUvarint(s string) (n uint64, rest string) {
 
 // Revision returns the revision of the record's put, or 0 for Absent.
 func (r Record) Revision() uint64 {
-	revision, _ := cutUvarint(string(r))
+	revision, _ := cutUvarint(r.packed())
 	return revision
 }
 
@@ -99,8 +132,8 @@ func (r Record) Meta() Meta {
 
 // Value returns the second result of Unpack.
 func (r Record) Value() string {
-	value := string(r)
-	for range metaNumbers {
+	value := r.packed()
+	for range packedNumbers {
 		_, value = cutUvarint(value)
 	}
 	return value

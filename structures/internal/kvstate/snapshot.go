@@ -102,10 +102,10 @@ func (m *Machine) restoreHistory(from *base.Reader, events uint64) {
 	}
 }
 
-// share returns r, in the memory of other if the two are equal.
+// share returns r, in the memory of other if the two differ at most in their deadlines.
 func share(r, other Record) Record {
-	if r == other {
-		return other
+	if r.packed() == other.packed() {
+		return other.withDeadline(r.expires)
 	}
 	return r
 }
