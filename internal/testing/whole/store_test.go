@@ -22,7 +22,7 @@ type server struct {
 
 func openStore(c *client, name string) func(context.Context) (*intStore, error) {
 	return func(ctx context.Context) (*intStore, error) {
-		options := []sharded.Option{sharded.WithShards(2), sharded.WithPlacement(c.placement()...)}
+		options := []sharded.Option{sharded.WithShards(2), sharded.WithHistory(20_000, 8<<20), sharded.WithPlacement(c.placement()...)}
 		if c.ring != nil {
 			options = append(options, sharded.WithKeyring(c.ring))
 		}
