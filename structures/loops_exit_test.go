@@ -3,6 +3,7 @@ package structures_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -225,20 +226,65 @@ func TestLoopsRunAgainAfterAFailedLeave(t *testing.T) {
 	})
 }
 
-func TestShutdownBesideLoopsWithoutQuorumIsBounded(t *testing.T) {
+func TestShutdownDoesNotWaitForLoopsWithoutQuorum(t *testing.T) {
+	for name, outage := range map[string]struct {
+		begin func(*virtual.Cluster)
+		limit time.Duration
+	}{
+		// Up to two seconds to notice a new outage, and two for the end of the sessions, as without loops.
+		"just isolated": {func(c *virtual.Cluster) { c.Isolate(1) }, 4500 * time.Millisecond},
+		"last node":     {func(c *virtual.Cluster) { c.Shutdown(0); c.Shutdown(2); time.Sleep(3 * time.Second) }, 2500 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			trio(t, func(t *testing.T, c *virtual.Cluster) {
+				var results []func() error
+				for _, open := range handlerLoops {
+					loop := open(t, c.Node(1))
+					results = append(results, start(func() error {
+						return loop(t.Context(), func(ctx context.Context) error { <-ctx.Done(); return nil })
+					}))
+				}
+				time.Sleep(3 * time.Second)
+				outage.begin(c)
+				c.Within(outage.limit, "Shutdown", func() { c.Shutdown(1) })
+				for _, result := range results {
+					expectClosed(t, result())
+				}
+			})
+		})
+	}
+}
+
+// The handler's result decides: nil acknowledges the job, and an error releases it.
+func TestShutdownSettlesJobsAcrossAnElection(t *testing.T) {
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
-		var results []func() error
-		for _, open := range handlerLoops {
-			loop := open(t, c.Node(1))
-			results = append(results, start(func() error {
-				return loop(t.Context(), func(ctx context.Context) error { <-ctx.Done(); return nil })
-			}))
+		ctx := t.Context()
+		var queues []*queue.Queue[string]
+		for i := range c.Len() {
+			queues = append(queues, rig.Must(queue.Open[string](ctx, c.Node(i), "jobs", queue.WithRetry(queue.Retry{MaxAttempts: 1})))(t))
 		}
-		time.Sleep(3 * time.Second)
-		c.Isolate(1)
-		c.Within(10*time.Second, "Shutdown", func() { c.Shutdown(1) })
-		for _, result := range results {
-			expectClosed(t, result())
-		}
+		rig.Must(queues[0].Put(ctx, "finishes"))(t)
+		rig.Must(queues[0].Put(ctx, "interrupted"))(t)
+		time.Sleep(10 * time.Second)
+		leader := slices.IndexFunc(c.Running(), func(p *virtual.Process) bool {
+			status, _ := p.Node.DataStructureStatus(copycat.NamedID("jobs"))
+			return status.Role == "leader"
+		})
+		worker, observer := (leader+1)%3, (leader+2)%3
+		result := start(func() error {
+			return queues[worker].Consume(ctx, 2, func(ctx context.Context, d job) error {
+				if <-ctx.Done(); d.Value == "interrupted" {
+					return ctx.Err()
+				}
+				return nil
+			})
+		})
+		time.Sleep(time.Second)
+		c.Isolate(leader)
+		c.Shutdown(worker)
+		expectClosed(t, result())
+		c.Heal()
+		status := rig.Must(queues[observer].Status(ctx))(t)
+		rig.Equal(t, []int{status.Ready, status.InFlight, status.Dead}, []int{1, 0, 0})
 	})
 }

@@ -24,6 +24,7 @@ type farewells struct {
 type farewell struct {
 	cancel context.CancelFunc
 	done   chan struct{}
+	loop   Loop // zero except for a task of AddLoop
 }
 
 // UntilShutdown returns a context that ends when Shutdown begins. Shutdown then keeps the node running for a few
@@ -34,18 +35,22 @@ func (n *Node) UntilShutdown(ctx context.Context) (_ context.Context, done func(
 
 // add admits a task whose context ends with cancel.
 func (f *farewells) add(ctx context.Context, cancel context.CancelFunc) (_ context.Context, done func()) {
-	task := &farewell{cancel: cancel, done: make(chan struct{})}
+	return ctx, f.admit(cancel, Loop{})
+}
+
+func (f *farewells) admit(cancel context.CancelFunc, loop Loop) (done func()) {
+	task := &farewell{cancel: cancel, done: make(chan struct{}), loop: loop}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.begun {
 		cancel()
-		return ctx, func() {}
+		return func() {}
 	}
 	if f.tasks == nil {
 		f.tasks = map[*farewell]bool{}
 	}
 	f.tasks[task] = true
-	return ctx, func() {
+	return func() {
 		cancel()
 		close(task.done)
 		f.mu.Lock()

@@ -64,8 +64,7 @@ func (n *Node) OnExit(evict func()) { n.evict.Store(&evict) }
 
 // settle precedes the orderly end of the node's sessions.
 func (n *Node) settle(ctx context.Context) {
-	n.loops.finish(ctx, loopLimit)
-	n.promises.keep(ctx)
+	n.finishWork(ctx)
 	if evict := n.evict.Load(); evict != nil {
 		(*evict)()
 	}

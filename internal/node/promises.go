@@ -79,19 +79,25 @@ func (work Pending) Wait(ctx context.Context) {
 	}
 }
 
-// keep waits for the work promised so far, except on structures that have no quorum.
-func (p *Promises) keep(ctx context.Context) {
-	all := map[Promiser]Pending{}
+// all returns the work promised so far.
+func (p *Promises) all() map[Promiser]Pending {
 	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := map[Promiser]Pending{}
 	for by := range p.pending {
 		all[by] = p.ofLocked(by)
 	}
-	p.mu.Unlock()
+	return all
+}
+
+// keep calls wait for each subscription's pending work. The context of wait ends when the replica reports a lost
+// quorum, or promiseWait after the call of keep.
+func (p *Promises) keep(ctx context.Context, wait func(context.Context, Promiser, Pending)) {
 	ctx, cancel := context.WithTimeout(quorum.Require(ctx), promiseWait)
 	defer cancel()
-	for by, work := range all {
+	for by, work := range p.all() {
 		guarded, stop := by.QuorumContext(ctx)
-		work.Wait(guarded)
+		wait(guarded, by, work)
 		stop()
 	}
 }

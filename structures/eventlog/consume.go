@@ -24,6 +24,9 @@ import (
 // The node's Shutdown and Leave stop Consume as the end of ctx does, but wait only two seconds for the handler.
 // The error then matches structures.ErrClosed, or ctx's if that has ended too.
 //
+// A handler that is interrupted must return an error, such as its context's. A nil result moves the offset past
+// the event even after a cancellation, Shutdown or Leave.
+//
 // Consumers of one name do not exclude each other. To run one at a time, use a lock or an election.
 func (l *Log[T]) Consume(ctx context.Context, name string, handle func(context.Context, Event[T]) error) error {
 	if handle == nil {

@@ -35,6 +35,9 @@ var errHandlerAborted = errors.New("the handler did not return")
 //
 // The node's Shutdown and Leave stop Consume as the end of ctx does, but wait only two seconds for the handlers.
 // The error then matches structures.ErrClosed, or ctx's if that has ended too.
+//
+// A handler that is interrupted must return an error, such as its context's. A nil result acknowledges the item
+// even after a cancellation, Shutdown or Leave.
 func (q *Queue[T]) Consume(ctx context.Context, workers int, handle func(context.Context, *Delivery[T]) error) error {
 	if handle == nil {
 		return q.handle.Wrap("consume", fmt.Errorf("%w: nil function", structures.ErrInvalid))

@@ -13,7 +13,7 @@ import (
 // UntilExit is node.AddLoop on the handle's node. The caller must call done exactly once.
 func (h *handle) UntilExit(ctx context.Context) (_ context.Context, done func()) {
 	if sub, ok := h.sub.(*copycat.Subscription); ok {
-		return node.AddLoop(ctx, sub)
+		return node.AddLoop(ctx, node.Loop{Subscription: sub, Structure: *copycat.NamedID(h.name)})
 	}
 	return context.WithCancel(ctx)
 }
