@@ -35,8 +35,11 @@ type DownVoters interface {
 	DownVoters(in func(dataCenter string) bool) []id.Node
 }
 
-// Successors reports whether a node is down, and a live node that can take its votes runs in its place.
-type Successors interface{ IsSucceeded(id.Node) bool }
+// Successors reports whether a node is down, a live node that can take its votes runs in its place, and a group with
+// these voters may replace it at once.
+type Successors interface {
+	SkipsReplaceAfter(node id.Node, voters []id.Node) bool
+}
 
 // ChangePublisher advertises replicas without being given the whole list.
 type ChangePublisher[Hosted any] interface {

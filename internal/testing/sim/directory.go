@@ -58,8 +58,8 @@ func (d fullDirectory) DownVoters(in func(dataCenter string) bool) (down []id.No
 	return down
 }
 
-// IsSucceeded implements ability.Successors. A simulated node has no address that another could take.
-func (fullDirectory) IsSucceeded(id.Node) bool { return false }
+// SkipsReplaceAfter implements ability.Successors. A simulated node has no address that another could take.
+func (fullDirectory) SkipsReplaceAfter(id.Node, []id.Node) bool { return false }
 
 // PublishChanges implements ability.ChangePublisher.
 func (d fullDirectory) PublishChanges(hosted []raftgroup.Hosted, gone []id.Group) {

@@ -148,6 +148,24 @@ func TestPromotionAfterNewStandbyDisksNeedsNoForce(t *testing.T) {
 	}
 }
 
+func TestStandbyWithTwoNewDisksIsRefilledAtOnce(t *testing.T) {
+	withLayout(t, "aabb", func(_ *testing.T, s sites) {
+		s.Wipe(2)
+		s.Wipe(3)
+		s.startAll(2, 3)
+		time.Sleep(2 * time.Minute)
+		s.loseA()
+		s.promote(2, copycat.PromoteOptions{Force: true}) // nobody has run wait, and the second volume may only be late
+		s.expect(3, "m", "k", 1)
+	}, withNames, func(opt *virtual.Options) {
+		configure := opt.Configure
+		opt.Configure = func(i int, cfg *copycat.Config) {
+			configure(i, cfg)
+			cfg.ReplaceAfter = podReplaceAfter
+		}
+	})
+}
+
 // With two nodes, the standby's copy is a learner. No vote is missing, and the idle leader still counts the old disk.
 func TestWaitCoversAnIdleCopyOnAReplacedDisk(t *testing.T) {
 	withLayout(t, "ab", func(_ *testing.T, s sites) {

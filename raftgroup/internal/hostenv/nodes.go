@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
 // avoidStalled is for how long a node from which a transfer or an answer stood still is tried last, for all
@@ -50,10 +51,14 @@ func (c *Config) DownVoters(in func(dataCenter string) bool) []id.Node {
 	return nil
 }
 
-// IsSucceeded is that of ability.Successors, if the directory has it.
-func (c *Config) IsSucceeded(node id.Node) bool {
+// SkipsReplaceAfter is that of ability.Successors, if the directory has it.
+func (c *Config) SkipsReplaceAfter(node id.Node, st *grouplog.State) bool {
+	var voters []id.Node
+	for _, r := range slices.Concat(st.Conf.GetVoters(), st.Conf.GetVotersOutgoing()) {
+		voters = append(voters, st.Members[id.Replica(r)])
+	}
 	directory, ok := c.Directory.(ability.Successors)
-	return ok && directory.IsSucceeded(node)
+	return ok && directory.SkipsReplaceAfter(node, voters)
 }
 
 // Sources orders who may have a snapshot: those in this node's data center

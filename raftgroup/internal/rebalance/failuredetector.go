@@ -168,7 +168,7 @@ func (b *Rebalancer) detectLost(g *pass, v *planner.View) {
 			sched.TrackSince(&m.goneSince, !live || m.stopped, g.Now)
 			// A successor only ends the wait. If it counted as a removal and then could not take a replica, for
 			// example with a full disk, the group would go on with one voter.
-			notExpected := !live && (v.Removed[r] || g.Config.IsSucceeded(node))
+			notExpected := !live && (v.Removed[r] || g.Config.SkipsReplaceAfter(node, g.State))
 			overdue := !m.goneSince.IsZero() && g.Now.Sub(m.goneSince) >= g.Config.ReplaceAfter
 			lost = lost || m.absent || notExpected || overdue
 		}

@@ -304,7 +304,7 @@ func (b *Rebalancer) CanRest(v View) bool {
 	g := &pass{View: v}
 	plan := b.view(g)
 	for r, m := range b.shownMissing {
-		if !m.Lost && (plan.Removed[r] || g.Config.IsSucceeded(v.State.Members[r])) {
+		if !m.Lost && (plan.Removed[r] || g.Config.SkipsReplaceAfter(v.State.Members[r], v.State)) {
 			return false // since the last look
 		}
 		// Gossip may have reported the node's failure since the last look. The grace period has not begun then, so no

@@ -23,18 +23,21 @@ func (v *View) IsSucceeded(node id.Node) bool {
 	return inUse && roster.HasTakenAddress(next, o) && next.Name == o.Name && MayVote(next)
 }
 
-// SkipsReplaceAfter reports whether a node is succeeded, and its replicas may move at once.
+// SkipsReplaceAfter implements ability.Successors.
 //
 // A successor may be an empty directory that stands in for a late volume, and its votes vanish when the volume returns.
-// A group survives that on one machine. So a node waits while another machine has changed its directory too, whichever
-// did so first: the leaders need not agree on the order. A stand-in whose volume is back holds nothing to wait for.
-func (v *View) SkipsReplaceAfter(node id.Node) bool {
+// A group survives that for one vote. A stand-in whose volume is back holds nothing to wait for.
+func (v *View) SkipsReplaceAfter(node id.Node, voters []id.Node) bool {
 	if !v.IsSucceeded(node) {
 		return false
 	}
 	o, _ := v.Recorded(node)
 	next, _ := v.liveAt(o.Transport)
-	return roster.WasStandIn(o, next, v.ReplaceAfter) || !v.Roster.HasOtherSwap(o, v.Gossip().Nodes(), time.Now(), v.ReplaceAfter)
+	return roster.WasStandIn(o, next, v.ReplaceAfter) || !v.swaps().Delays(o, voters)
+}
+
+func (v *View) swaps() roster.Swaps {
+	return v.Roster.Swaps(v.Gossip().Nodes(), time.Now(), v.ReplaceAfter)
 }
 
 // IsPredecessor reports whether another node has run under this node's name and address.
@@ -44,10 +47,15 @@ func (v *View) IsPredecessor(node id.Node) bool {
 	return roster.SharesMachine(self, o)
 }
 
-// DelayedPredecessors returns the nodes that this one has succeeded, and whose replicas must wait for ReplaceAfter.
+// DelayedPredecessors returns the nodes that this one has succeeded, and whose replicas may have to wait for ReplaceAfter.
 func (v *View) DelayedPredecessors() (nodes []id.Node) {
+	self, _ := v.Known(v.Self)
+	if !v.swaps().HasOther(self) {
+		return nil
+	}
 	for _, o := range v.Listed() {
-		if !o.Left && v.IsPredecessor(o.ID) && v.IsSucceeded(o.ID) && !v.SkipsReplaceAfter(o.ID) {
+		isSucceeded := !o.Left && v.IsPredecessor(o.ID) && v.IsSucceeded(o.ID)
+		if isSucceeded && !roster.WasStandIn(o, self, v.ReplaceAfter) {
 			nodes = append(nodes, o.ID)
 		}
 	}

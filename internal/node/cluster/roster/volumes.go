@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 )
 
@@ -25,30 +26,58 @@ func WasStandIn(down, returned gossip.Node, replaceAfter time.Duration) bool {
 	return hasGivenWay && returned.ID.Compare(down.ID) < 0 && down.Since.Sub(createdAt(down.ID)) < replaceAfter
 }
 
-// HasOtherSwap reports whether a named machine, other than that of node, has changed its data directory within
-// replaceAfter, and so may change back. known are the nodes that gossip knows.
+// Swaps has the data directories of each named machine that has changed its directory lately, and so may change back.
+// The oldest directory comes first.
+type Swaps map[machine][]gossip.Node
+
+// Swaps returns the changes within replaceAfter. known are the nodes that gossip knows.
 //
 // It includes the records of replaced nodes, because gossip can forget a node before replaceAfter has passed.
 // An outage without a recorded beginning counts from this process's start.
-func (r *Roster) HasOtherSwap(node gossip.Node, known []gossip.Node, now time.Time, replaceAfter time.Duration) bool {
+func (r *Roster) Swaps(known []gossip.Node, now time.Time, replaceAfter time.Duration) Swaps {
 	nodes := r.Complete(known)
 	for replaced, p := range r.records() {
 		if p.Replaced {
 			nodes = append(nodes, r.describe(replaced, p))
 		}
 	}
-	recent := make(map[machine][]gossip.Node)
+	recent := make(Swaps)
 	for _, o := range nodes {
 		hasRunLately := o.Alive || now.Sub(o.Since) < replaceAfter
-		if m := machineOf(o); hasRunLately && isVoter(o) && m.name != "" && m != machineOf(node) {
+		if m := machineOf(o); hasRunLately && isVoter(o) && m.name != "" {
 			recent[m] = append(recent[m], o)
 		}
 	}
-	for _, directories := range recent {
-		oldest := slices.MinFunc(directories, func(a, b gossip.Node) int { return a.ID.Compare(b.ID) })
+	for m, directories := range recent {
+		slices.SortFunc(directories, func(a, b gossip.Node) int { return a.ID.Compare(b.ID) })
+		oldest := directories[0]
 		isRival := func(o gossip.Node) bool { return o.ID != oldest.ID && !WasStandIn(o, oldest, replaceAfter) }
-		if slices.ContainsFunc(directories, isRival) {
-			return true
+		if !slices.ContainsFunc(directories, isRival) {
+			delete(recent, m)
+		}
+	}
+	return recent
+}
+
+// HasOther reports whether a machine other than that of node has changed its directory.
+func (s Swaps) HasOther(node gossip.Node) bool {
+	_, hasOwn := s[machineOf(node)]
+	return len(s) > 1 || len(s) == 1 && !hasOwn
+}
+
+// Delays reports whether a group must wait before it replaces a succeeded node, because it could end up with two votes
+// in directories that vanish. Among voters that all await their replacement, the lowest ID goes first, so that every
+// leader picks the same one.
+func (s Swaps) Delays(node gossip.Node, voters []id.Node) bool {
+	if !s.HasOther(node) {
+		return false
+	}
+	for _, directories := range s {
+		for i, o := range directories {
+			goesLater := i == 0 && !o.Alive && o.ID.Compare(node.ID) > 0
+			if o.ID != node.ID && !goesLater && slices.Contains(voters, o.ID) {
+				return true
+			}
 		}
 	}
 	return false

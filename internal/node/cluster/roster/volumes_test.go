@@ -42,7 +42,29 @@ func TestWhichSwapsDelayATakeOver(t *testing.T) {
 			all[volume.ID] = *c.record
 		}
 		r.current.Store(&all)
-		if got := r.HasOtherSwap(lost, append(c.known, lost, node("own", time.Second, 0)), now, replaceAfter); got != c.want {
+		if got := r.Swaps(append(c.known, lost, node("own", time.Second, 0)), now, replaceAfter).HasOther(lost); got != c.want {
+			t.Errorf("%s: %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestGroupRisksOneVoteOnStandIns(t *testing.T) {
+	node := func(n byte, pod string, alive bool) gossip.Node {
+		return gossip.Node{ID: id.Node{n}, Name: pod, Transport: pod, Alive: alive}
+	}
+	a, b, nextA, nextB := node(1, "a", false), node(2, "b", false), node(3, "a", true), node(4, "b", true)
+	swaps := Swaps{machineOf(a): {a, nextA}, machineOf(b): {b, nextB}}
+	for name, c := range map[string]struct {
+		lost, otherVoter gossip.Node
+		want             bool
+	}{
+		"the other machine has no vote": {b, node(5, "c", true), false},
+		"the first of two":              {a, b, false},
+		"the second of two":             {b, a, true},
+		"the other stand-in votes":      {a, nextB, true},
+		"its own stand-in votes":        {b, nextB, true},
+	} {
+		if got := swaps.Delays(c.lost, []id.Node{c.lost.ID, c.otherVoter.ID}); got != c.want {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}
