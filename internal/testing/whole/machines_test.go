@@ -24,6 +24,8 @@ const (
 	machinesMap    = "ledger"
 	// machinesReview is how long the cluster may take to write off a node that is down and in no group.
 	machinesReview = 45 * time.Second
+	// machinesApart separates two starts, because a machine that starts together with another one is not its successor.
+	machinesApart = 15 * time.Second
 )
 
 // TestMachines drains, replaces, adds and retires the machines of two sites, and mounts their volumes late. After each
@@ -58,6 +60,7 @@ type machinesRun struct {
 	down             int    // one of them that is stopped for this round, or -1
 	destroyed        []int  // without a Leave, so the cluster may still wait for them
 	named            bool   // the machines have a NodeName, so a successor can skip ReplaceAfter
+	lastAdded        time.Time
 	// confirmed are the acknowledged keys that a promotion must keep.
 	acknowledged, confirmed liveKeys
 }
@@ -70,7 +73,7 @@ func (m *machinesRun) run() {
 	for range machinesRounds {
 		m.write()
 		m.settle()
-		time.Sleep(15 * time.Second) // a machine that starts together with another one is not its successor
+		time.Sleep(machinesApart)
 		m.draw(
 			liveStep{3, m.drain}, liveStep{3, m.replace}, liveStep{2, m.stray}, liveStep{2, m.retireStandby}, liveStep{2, m.moveStandby},
 			liveStep{6, m.lateVolumes},
@@ -176,6 +179,7 @@ func (m *machinesRun) add(site string) int {
 		cfg.DataCenter, cfg.Profile, cfg.ReplaceAfter, cfg.AwaitOtherSite = site, m.Profile, m.ReplaceAfter, m.AwaitOtherSite
 	})
 	m.name(node)
+	m.lastAdded = time.Now()
 	m.machines = append(m.machines, node)
 	m.require(m.start(node))
 	return node
@@ -348,6 +352,7 @@ func (m *machinesRun) destroyNode() {
 	m.restartStopped()
 	m.audit()
 	m.undrainAll() // a drained node does not take a lost voter's place
+	time.Sleep(machinesApart - time.Since(m.lastAdded))
 	m.renew(node)
 	m.require(m.wait(m.machines[len(m.machines)-1]))
 	time.Sleep(m.ReplaceAfter + machinesReview)
