@@ -138,7 +138,7 @@ func TestEmptySnapshotOfAStreamWaitsForAnHourAtMost(t *testing.T) {
 				writer := c.subscribe(0, &countingReader{stub: true})
 				writer.write(9, 1<<20)
 				writer.write(50, 1)
-				c.awaitSnapshotOf(61, map[string]time.Duration{"a job has ended": 61 * time.Minute, "restored": time.Minute}[name])
+				c.awaitSnapshotOf(61, 61*time.Minute)
 			})
 		})
 	}
