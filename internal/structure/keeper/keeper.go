@@ -67,11 +67,27 @@ type opened[H any] struct {
 	replaced chan struct{} // closed when the next one is published
 }
 
+type followNodeKey struct{}
+
+func (k *Keeper[H]) followNode() {
+	if k.cfg.Node.Err() != nil {
+		k.stop(raftgroup.ErrClosed)
+	}
+}
+
+// FollowNode ends ctx now if it is a keeper's, and the node has shut down. The keeper does that in another goroutine,
+// which the end of a handle can overtake.
+func FollowNode(ctx context.Context) {
+	if follow, ok := ctx.Value(followNodeKey{}).(func()); ok {
+		follow()
+	}
+}
+
 // Start opens the first handle. ctx bounds only that, but passes its values on to every opening.
 func Start[H any](ctx context.Context, cfg Config[H]) (*Keeper[H], error) {
 	k := &Keeper[H]{cfg: cfg, done: make(chan struct{})}
-	k.life, k.stop = context.WithCancelCause(context.WithoutCancel(ctx))
-	leaveNode := context.AfterFunc(cfg.Node, func() { k.stop(raftgroup.ErrClosed) })
+	k.life, k.stop = context.WithCancelCause(context.WithValue(context.WithoutCancel(ctx), followNodeKey{}, k.followNode))
+	leaveNode := context.AfterFunc(cfg.Node, k.followNode)
 	leaveCaller := context.AfterFunc(ctx, func() { k.stop(ctx.Err()) })
 	first, err := k.openFirst(ctx)
 	if interrupted := !leaveCaller(); interrupted {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/structure/keeper"
 )
 
 // UntilExit is node.AddLoop on the handle's node. The caller must call done exactly once.
@@ -48,6 +49,7 @@ func (h *handle) Loop(ctx context.Context, op string, run func(context.Context) 
 	select {
 	case <-ctx.Done():
 	case <-h.Done():
+		keeper.FollowNode(ctx)
 	}
 	if ctx.Err() == nil && errors.Is(err, context.Canceled) {
 		return h.Wrap(op, h.Err())
