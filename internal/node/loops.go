@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/structure/keeper"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -75,3 +76,6 @@ func (n *Node) endLoops(ctx context.Context, probe *quorumProbe) map[Promiser]id
 	}
 	return structures
 }
+
+// EndKeeperContext is keeper.FollowNode, for a loop that must not return at Shutdown while such a context is live.
+func EndKeeperContext(ctx context.Context) { keeper.FollowNode(ctx) }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/node"
-	"github.com/copycat-replication/copycat/internal/structure/keeper"
 )
 
 // UntilExit is node.AddLoop on the handle's node. The caller must call done exactly once.
@@ -49,7 +48,7 @@ func (h *handle) Loop(ctx context.Context, op string, run func(context.Context) 
 	select {
 	case <-ctx.Done():
 	case <-h.Done():
-		keeper.FollowNode(ctx)
+		node.EndKeeperContext(ctx)
 	}
 	if ctx.Err() == nil && errors.Is(err, context.Canceled) {
 		return h.Wrap(op, h.Err())

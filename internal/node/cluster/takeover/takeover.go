@@ -87,7 +87,8 @@ func (g Gate) find(ctx context.Context) (groups []id.Group, _ error) {
 				lacking = max(lacking, 1)
 			}
 		}
-		if lacking > 0 && len(keep) > 0 && (g.inherits(voters) || g.isNext(r.Structure, r.Options, keep, lacking, c.live)) {
+		needsVoter := lacking > 0 && len(keep) > 0
+		if needsVoter && (g.inherits(voters) || g.isNext(r.Structure, r.Options, keep, lacking, c.live)) {
 			groups = append(groups, r.Group())
 		}
 	}
