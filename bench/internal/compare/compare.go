@@ -44,6 +44,12 @@ func compare(ctx context.Context, o *options, stdout, stderr io.Writer) (finishe
 			_, _ = fmt.Fprintln(stderr, "left out: cases that lose or count packets, or need real TCP:", why)
 		}
 	}
+	if !canPin {
+		all := plan(o)
+		if o.noAffinity = true; plan(o) < all {
+			_, _ = fmt.Fprintln(stderr, "left out: cases that are pinned to one core, which needs Linux")
+		}
+	}
 	saved, err := openResults(o)
 	if err != nil {
 		return nil, err

@@ -20,8 +20,8 @@ import (
 )
 
 // fake makes a program that notes its name and its flags, and answers with a
-// result of a given rate; without one it fails.
-func fake(t *testing.T, dir, name string, rate float64) string {
+// result of a given rate; without one it fails. It runs the shell commands first.
+func fake(t *testing.T, dir, name string, rate float64, commands ...string) string {
 	t.Helper()
 	result, err := json.Marshal(report.Result{Format: report.Format, System: name, OpsPerSecond: rate})
 	if err != nil {
@@ -35,7 +35,7 @@ func fake(t *testing.T, dir, name string, rate float64) string {
 echo "%s $*" >> "%s/calls"
 while [ $# -gt 1 ]; do [ "$1" = -json ] && json=$2; shift; done
 %s
-`, name, dir, last)
+`, name, dir, strings.Join(append(commands, last), "\n"))
 	file := filepath.Join(dir, name)
 	// A process that another test starts meanwhile would have the file open for
 	// writing until it executes, and the kernel executes no such file.

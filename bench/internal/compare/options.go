@@ -15,22 +15,23 @@ import (
 )
 
 type options struct {
-	scenarios []scenario
-	systems   []string
-	rounds    int
-	seconds   float64
-	warmup    float64
-	match     string
-	most      float64
-	dir       string
-	json      string
-	plots     string
-	doc       string
-	programs  string
-	command   string // as results name it
-	rtt       string
-	resume    bool
-	proxies   bool // there are no network namespaces here
+	scenarios  []scenario
+	systems    []string
+	rounds     int
+	seconds    float64
+	warmup     float64
+	match      string
+	most       float64
+	dir        string
+	json       string
+	plots      string
+	doc        string
+	programs   string
+	command    string // as results name it
+	rtt        string
+	resume     bool
+	proxies    bool // there are no network namespaces here
+	noAffinity bool // processes cannot be pinned here
 
 	logBytes, snapshotBytes int64
 }
@@ -164,7 +165,8 @@ const (
 func (o *options) takes(p *preset) bool {
 	tooLarge := o.most > 0 && float64(p.structures) > o.most
 	lacksNamespaces := o.proxies && p.needsNamespaces
-	if tooLarge || lacksNamespaces {
+	lacksAffinity := o.noAffinity && p.pinned
+	if tooLarge || lacksNamespaces || lacksAffinity {
 		return false
 	}
 	return slices.ContainsFunc(strings.Split(o.match, "|"), func(text string) bool { return strings.Contains(p.name, text) })

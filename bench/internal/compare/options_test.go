@@ -29,3 +29,12 @@ func TestNamedSystemsAndScenariosRun(t *testing.T) {
 		}
 	}
 }
+
+func TestPinnedCaseIsLeftOutWithoutAffinity(t *testing.T) {
+	t.Parallel()
+	o, _, _ := parse([]string{"-scenario", "tail"}, t.Output())
+	o.noAffinity = true
+	if cases := chosen(o, &o.scenarios[0]); len(cases) != 1 || cases[0].pinned {
+		t.Errorf("chose %+v", cases)
+	}
+}

@@ -12,7 +12,7 @@ func published() []scenario {
 	return []scenario{
 		{
 			name: "headline", cases: headline(), seconds: 3, warmup: 1.5, plot: report.ThroughputPlot,
-			about: "Three nodes, one process each, over loopback TCP; 128 B, synced by a majority. CPU time and peak RSS are summed over the three.",
+			about: "Three nodes, one process each, over loopback TCP; 128 B, synced by a majority. CPU time, peak RSS and anonymous memory are summed over the three.",
 		},
 		{
 			name: "few-callers", cases: fewCallers(), seconds: 5, warmup: 1.5,
@@ -58,8 +58,13 @@ func published() []scenario {
 		},
 		{
 			name: "tail", seconds: 60, warmup: 0.5,
-			about: "One proposal at a time, on three nodes in one process. From 840 operations a second on, at least fifty samples lie beyond the p99.9.",
-			cases: []preset{{name: "1 outstanding", flags: outstanding(1), entrants: []entrant{ours, etcdUnwatched}}},
+			about: "One proposal at a time, on three nodes in one process. From 840 operations a second on, at least fifty samples lie beyond the p99.9. " +
+				"Unpinned, the p99.9 can measure a virtual machine's stalls: on the one used for the published figures, 28 of 29 ended at the same phase of a 100 ms period, and a bare C program has them too. " +
+				"The pinned case therefore restricts each system's whole process to one core from its start, so Go's runtime sees one CPU.",
+			cases: []preset{
+				{name: "1 outstanding", flags: outstanding(1), entrants: []entrant{ours, etcdUnwatched}},
+				{name: "1 outstanding, pinned to one core", flags: outstanding(1), entrants: []entrant{ours, etcdUnwatched}, pinned: true},
+			},
 		},
 		{
 			name: "footprint", cases: footprint(), seconds: 3, warmup: 3,

@@ -63,6 +63,7 @@ type turn struct {
 	program   string
 	args      []string
 	limit     time.Duration
+	pinned    bool
 
 	attempts int
 	result   *report.Result // of the last attempt; nil: it failed
@@ -104,7 +105,7 @@ func (r *runner) measure(ctx context.Context, p *preset, systems []string, secon
 			}
 			command := strings.Join(slices.Concat([]string{system}, strings.Fields(p.command), caseFlags, k.Flags), " ")
 			key := runKey{Case: p.name, System: system, Command: command, Dir: r.dir, Round: round + 1}
-			t := &turn{key: key, number: r.done, rounds: rounds, contender: k, limit: limit}
+			t := &turn{key: key, number: r.done, rounds: rounds, contender: k, limit: limit, pinned: p.pinned}
 			t.program, t.args = r.commandLine(p, system, caseFlags, k.Flags)
 			turns = append(turns, t)
 		}
@@ -264,7 +265,11 @@ func (r *runner) once(ctx context.Context, t *turn) (*report.Result, error) {
 	cmd.WaitDelay = farewell
 	var said bytes.Buffer
 	cmd.Stderr = &said
-	runErr := errors.Join(cmd.Run(), ctx.Err())
+	run := (*exec.Cmd).Run
+	if t.pinned {
+		run = runPinned
+	}
+	runErr := errors.Join(run(cmd), ctx.Err())
 	if state := cmd.ProcessState; state != nil {
 		t.cpu, t.killed = state.UserTime()+state.SystemTime(), !state.Exited()
 	}

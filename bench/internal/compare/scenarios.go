@@ -46,6 +46,7 @@ type preset struct {
 	structures      int           // for -most; 0: few
 	setup           time.Duration // time limit for starting and stopping; 0: defaultSetup
 	needsNamespaces bool          // it loses or counts packets, or depends on TCP's congestion window
+	pinned          bool          // each run is restricted to one CPU; the name must say so, for the table and the journal
 }
 
 // entrant is a system with its own flags. A variant's name is that of the system, a comma, and the difference.
