@@ -55,9 +55,20 @@ func (s *store) Get(ctx context.Context, node int, key string) ([]byte, error) {
 func (s *store) NewLock(_ context.Context, node int, name string) (func(context.Context) error, error) {
 	var revision uint64
 	return func(ctx context.Context) (err error) {
-		if revision, err = s.buckets[node].Update(ctx, name, []byte("held"), revision); err == nil {
-			revision, err = s.buckets[node].Update(ctx, name, nil, revision)
+		if revision, err = s.swap(ctx, node, name, []byte("held"), revision); err == nil {
+			revision, err = s.swap(ctx, node, name, nil, revision)
 		}
 		return err
 	}, nil
+}
+
+// swap is a compare-and-swap. It is repeated while the server still counts the key's previous write as in flight.
+func (s *store) swap(ctx context.Context, node int, key string, value []byte, revision uint64) (uint64, error) {
+	for {
+		next, err := s.buckets[node].Update(ctx, key, value, revision)
+		var refusal *jetstream.APIError
+		if !errors.As(err, &refusal) || refusal.ErrorCode != jetstream.JSErrCodeStreamWrongLastSequenceConstant {
+			return next, err
+		}
+	}
 }
