@@ -35,12 +35,13 @@ type Network struct {
 	ordered bool
 	delay   func(from, to id.Node) time.Duration // replaces latency
 	last    map[[2]id.Node]time.Time             // ordered: when the last message arrives
+	readers map[[2]id.Node]chan struct{}         // holds a token while a message of that link is handled
 }
 
 func newNetwork(seed uint64) *Network {
 	return &Network{
 		rng: rand.New(rand.NewPCG(seed, 1)), nodes: make(map[id.Node]Handler),
-		cut: make(map[[2]id.Node]bool), latency: time.Millisecond,
+		cut: make(map[[2]id.Node]bool), readers: make(map[[2]id.Node]chan struct{}), latency: time.Millisecond,
 	}
 }
 
@@ -123,6 +124,24 @@ func (n *Network) route(from, to id.Node) (Handler, time.Duration, bool) {
 	return h, wait, true
 }
 
+// deliver hands a message to its node. As in the transport, a link has one reader, so a handler that blocks
+// holds up the messages behind it.
+func (n *Network) deliver(from, to id.Node, m raftgroup.Message) {
+	link := [2]id.Node{from, to}
+	n.mu.Lock()
+	if n.readers[link] == nil {
+		n.readers[link] = make(chan struct{}, 1)
+	}
+	h, reader := n.nodes[to], n.readers[link]
+	n.mu.Unlock()
+	if h == nil {
+		return
+	}
+	reader <- struct{}{}
+	h.HandleMessage(from, m)
+	<-reader
+}
+
 // endpoint is one node's view of the network.
 type endpoint struct {
 	net  *Network
@@ -134,14 +153,7 @@ func (e endpoint) Send(to id.Node, m raftgroup.Message) error {
 	if !ok {
 		return fmt.Errorf("node %s: %w", to, errUnreachable)
 	}
-	time.AfterFunc(wait, func() {
-		e.net.mu.Lock()
-		h := e.net.nodes[to]
-		e.net.mu.Unlock()
-		if h != nil {
-			h.HandleMessage(e.self, m)
-		}
-	})
+	time.AfterFunc(wait, func() { e.net.deliver(e.self, to, m) })
 	return nil
 }
 
