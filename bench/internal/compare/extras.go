@@ -13,6 +13,7 @@ import (
 func extras(o *options) []scenario {
 	all := []scenario{
 		{name: "check", cases: againstLastRelease(headline()), seconds: 2, warmup: 1.5, about: "The headline's rows against the last release, as in bench check."},
+		{name: "few-release", cases: againstLastRelease(fewCallers()), seconds: 2, warmup: 1.5, about: "The cases of few-callers against the last release."},
 		{name: "costs", cases: costsAgainstLastRelease(), seconds: 3, warmup: 4, about: "Sparse writes, disk use under load and the large map against the last release, on three nodes in one process."},
 		{name: "wan-release", cases: againstLastRelease(slices.Concat(wanCosts(), wanLeaders(), wanTCP(), wanLoss())), seconds: 12, warmup: 4, about: "The cases of wan-costs, wan-leaders, wan-tcp and wan-loss against the last release."},
 		{name: "release", cases: againstFirstRelease(), seconds: 3, warmup: 1.5, about: "This build against the first release, under the same load generator. Each node is a process unless stated."},

@@ -31,6 +31,8 @@ type activeState struct {
 
 	// A quiesced replica does not miss the rest.
 	hinted          commithint.Follower
+	lazy            lazyEvents // the mailbox owns it between steps
+	spareEvents     []event    // the mailbox's next buffer
 	guard           history.Guard
 	reclaim         reclaimer
 	firstCatchUp    firstCatchUp

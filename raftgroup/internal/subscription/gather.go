@@ -85,9 +85,9 @@ func (ps *Proposals) callerReturns() {
 		return
 	}
 	ps.mu.Lock()
-	waiting := ps.gathering.waiting
+	waiting, watched := ps.gathering.waiting, ps.endReturnWatchLocked()
 	ps.mu.Unlock()
-	if waiting {
+	if waiting || watched {
 		ps.wakeSource()
 	}
 }
