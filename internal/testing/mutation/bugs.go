@@ -38,12 +38,6 @@ var bugs = append([]bug{
 		units: []string{"wal"}, rigs: []string{"raftgroup/internal/hosttest"}, sim: true,
 	},
 	{
-		name:  "send a prepared acknowledgement before the sync",
-		why:   "a follower acknowledges entries that a crash can take from it",
-		edits: []edit{{replica + "/lazy.go", `l.write, l.ack = write, preparedAck{ack, leader}`, `_ = g.encodeAndSend(leader, ack, false)`}},
-		units: []string{replica}, sim: true,
-	},
-	{
 		name: "skip the session check at apply",
 		why:  "every batch of a known session counts, whatever its numbers are",
 		edits: []edit{{"raftgroup/internal/grouplog/session.go", `	case first > s.Last+1:

@@ -176,42 +176,6 @@ var ruleBugs = []bug{
 		units: []string{replica}, test: "TestFollowerLearnsThePauseFromAppends",
 	},
 	{
-		name:  "lazy events: a write that commits",
-		why:   "a commit waits for the next tick",
-		edits: []edit{{replica + "/lazy.go", `acked > l.commit || `, ``}},
-		units: []string{replica}, test: "TestNoCommitWaitsForATick",
-	},
-	{
-		name:  "lazy events: a write that causes a hint",
-		why:   "a follower waits for a second round trip",
-		edits: []edit{{replica + "/lazy.go", ` || !g.hints.IsIdle()`, ``}},
-		units: []string{replica}, test: "TestHintCommitsInEitherOrderOfTheWrites",
-	},
-	{
-		name:  "lazy events: the answer to a probe",
-		why:   "a follower waits for the next tick to catch up",
-		edits: []edit{{replica + "/lazy.go", `wasSentAll && `, `(wasSentAll || true) && `}},
-		units: []string{replica}, test: "TestAckOfAProbedFollowerTakesAStep",
-	},
-	{
-		name:  "lazy events: during a transfer",
-		why:   "a leadership transfer waits for the next tick",
-		edits: []edit{{replica + "/lazy.go", `LeadTransferee != raft.None`, `LeadTransferee < raft.None`}},
-		units: []string{replica}, test: "TestAckOfATransferTargetTakesAStep",
-	},
-	{
-		name:  "notices: no bound on the hold",
-		why:   "a slow Apply on the leader delays the followers",
-		edits: []edit{{replica + "/notices.go", `500 * time.Microsecond`, `time.Hour`}},
-		rigs:  []string{engine + "/hosttest"}, test: "TestSlowApplyDelaysFollowersByUnderAMillisecond",
-	},
-	{
-		name:  "notices: no hold",
-		why:   "each commit costs each follower a second message",
-		edits: []edit{{replica + "/notices.go", ` && !h.awaitCallers(g)`, ``}},
-		rigs:  []string{engine + "/hosttest"}, test: "TestNextAppendReplacesCommitNotices",
-	},
-	{
 		name:  "step on the connection's reader",
 		why:   "one hung read stalls the other groups of that connection",
 		edits: []edit{{replica + "/mailbox.go", `	if wake {`, `	if wake && e.message != nil { g.run(g.host.Clock.Now()) } else if wake {`}},

@@ -33,9 +33,6 @@ func (f *Follower) AllowRepeat() { f.acked.at = time.Time{} }
 // Acked returns the index of the last acknowledgement.
 func (f *Follower) Acked() uint64 { return f.acked.index }
 
-// Hinted returns the index of the newest hint.
-func (f *Follower) Hinted() uint64 { return f.hint.Index }
-
 // Committed returns the index that the hint commits here, and the hint to relay to learners.
 func (f *Follower) Committed() (index uint64, relayed wire.CommitHint) {
 	return followHint(f.hint, f.acked)

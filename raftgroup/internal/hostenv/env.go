@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/sys/budget"
-	"github.com/copycat-replication/copycat/internal/sys/timerres"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 )
@@ -23,15 +22,14 @@ type Env struct {
 	Ctx             context.Context // of calls and fetches: ends when the host closes
 	WorkersDone     chan struct{}   // closed: no worker runs any more
 	Jobs            sched.Jobs
-	Waker           timerres.Waker // for timers of under a millisecond
-	Proposals       *budget.Pool   // see Config.MaxPending
-	Replies         sync.Pool      // of package subscription; not global, because channels cannot leave a synctest bubble
-	Subscriptions   atomic.Int64   // started and not ended
-	OverlappedReads atomic.Int32   // read rounds that run beside their subscription's next one
-	KeyPolls        atomic.Int32   // in flight before key rotations
-	DiskFull        atomic.Bool    // as of the last tick or refused append
-	Leaving         atomic.Bool    // this node must not hold replicas any more
-	Stopping        atomic.Bool    // this node is shutting down, and must not become a leader
+	Proposals       *budget.Pool // see Config.MaxPending
+	Replies         sync.Pool    // of package subscription; not global, because channels cannot leave a synctest bubble
+	Subscriptions   atomic.Int64 // started and not ended
+	OverlappedReads atomic.Int32 // read rounds that run beside their subscription's next one
+	KeyPolls        atomic.Int32 // in flight before key rotations
+	DiskFull        atomic.Bool  // as of the last tick or refused append
+	Leaving         atomic.Bool  // this node must not hold replicas any more
+	Stopping        atomic.Bool  // this node is shutting down, and must not become a leader
 
 	LocalReads, RemoteReads atomic.Uint64 // read barriers under a read delay, without and with a round trip
 	ReplacedChanges         atomic.Uint64 // that running subscribers have missed by loading a snapshot
@@ -68,7 +66,6 @@ func (e *Env) Stop() {
 	e.closed = true
 	e.mu.Unlock()
 	e.cancel()
-	e.Waker.Close()
 }
 
 // Wait returns when all tasks and running jobs have ended. Call Stop first.

@@ -31,8 +31,6 @@ type activeState struct {
 
 	// A quiesced replica does not miss the rest.
 	hinted          commithint.Follower
-	lazy            lazyEvents // the mailbox owns it between steps
-	spareEvents     []event    // the mailbox's next buffer
 	guard           history.Guard
 	reclaim         reclaimer
 	firstCatchUp    firstCatchUp

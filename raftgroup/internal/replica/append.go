@@ -42,11 +42,10 @@ type pendingAppend struct {
 	install    *grouplog.State // the state of the snapshot that the append installs
 	adopt      *grouplog.State // the state of the snapshot that the append adopts
 	ref        snapshot.Ref
-	ackedAt    time.Time // when its acknowledgement was sent outside the step; zero: it was not
-	size       int64     // of the entries, and of what is kept for them
-	idleSteps  int       // in which raft had something to say behind it, and nothing to write
-	overtakes  bool      // it is written although the replica is stalled: see compactAhead
-	onlyCommit bool      // it only records the commit index
+	size       int64 // of the entries, and of what is kept for them
+	idleSteps  int   // in which raft had something to say behind it, and nothing to write
+	overtakes  bool  // it is written although the replica is stalled: see compactAhead
+	onlyCommit bool  // it only records the commit index
 }
 
 const (
@@ -154,12 +153,11 @@ var appendSucceeded = &appendResult{}
 // postLogAnswer takes the log store's answer to the oldest append handed to it.
 func (g *Replica) postLogAnswer(err error) {
 	g.host.Files.NoteAppended()
-	switch {
-	case err != nil:
-		g.post(event{appended: &appendResult{err: err}})
-	case !g.finishLazyWrite():
-		g.post(event{appended: appendSucceeded})
+	r := appendSucceeded
+	if err != nil {
+		r = &appendResult{err: err}
 	}
+	g.post(event{appended: r})
 }
 
 // onAppended hears that the oldest append under way is durable, or failed.
@@ -183,11 +181,6 @@ func (w *appender) onAppended(g *Replica, err error) {
 	}
 	if a.install != nil || a.adopt != nil {
 		g.onSnapshotFrame(a)
-	}
-	if !a.ackedAt.IsZero() {
-		ack, _ := a.remoteResponses(g.self)
-		g.hinted.OnSend(ack, a.ackedAt, 0)
-		a.responses = slices.DeleteFunc(a.responses, func(m *raftpb.Message) bool { return m == ack })
 	}
 	if g.rn != nil {
 		g.respond(a.responses)

@@ -39,8 +39,7 @@
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
 //   - delayState (readdelay.go): hiding committed entries for the read delay.
 //   - earlyCampaign and quietness: elections and quiescence.
-//   - heldNotices (notices.go): appends that are held back.
-//   - lazyEvents (lazy.go): events that need no step of their own.
+//   - heldNotices (turns.go): appends that are held back.
 //   - leaderContact (standing.go): whether the replica still belongs to its group.
 //
 // A replica quiesces when its parts are idle. It then releases those in activeState and leaderState

@@ -30,8 +30,8 @@ type appendResult struct{ err error }
 type mailbox struct {
 	mu           sync.Mutex
 	events       []event
-	lazy         *lazyEvents // nil while a step is scheduled
-	bytes        int         // of what came from other nodes
+	spare        []event
+	bytes        int // of what came from other nodes
 	ticks        uint8
 	scheduled    bool
 	due          bool // something is here that must not wait
@@ -66,30 +66,12 @@ func (m *mailbox) put(e event, unwritten *writeBudget) (ok, wake bool) {
 	}
 	m.countLocked(e.size, unwritten)
 	m.events = append(m.events, e)
-	switch {
-	case e.hint != nil:
+	if e.hint != nil {
 		m.hinted = true // if it commits nothing yet, the log's answer brings a step
-	case m.lazy == nil || !m.lazy.hasMessage(e.message):
+	} else {
 		m.due = true
 	}
 	return true, m.wantsStep() && m.claimLocked()
-}
-
-// putLazyWrite queues the success of an append if that needs no step. The caller must then send the
-// acknowledgement, and take size off the write budget.
-func (m *mailbox) putLazyWrite(clock api.Clock) (ack preparedAck, size int64, ok bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.closed || m.hinted || m.lazy == nil || m.lazy.write == nil {
-		return preparedAck{}, 0, false
-	}
-	write, ack := m.lazy.write, m.lazy.ack
-	size, write.size, m.lazy.write = write.size, 0, nil
-	if ack.message != nil {
-		write.ackedAt, m.awaitsCommit = clock.Now(), true
-	}
-	m.events = append(m.events, event{appended: appendSucceeded})
-	return ack, size, true
 }
 
 // countLocked counts bytes that come into the mailbox, or leave it. Most
@@ -109,7 +91,7 @@ func (m *mailbox) claimLocked() bool {
 	if m.scheduled || m.closed {
 		return false
 	}
-	m.scheduled, m.lazy = true, nil
+	m.scheduled = true
 	return true
 }
 
@@ -121,28 +103,24 @@ func (m *mailbox) markDue() (wake bool) {
 	return m.claimLocked()
 }
 
-// beginStep exchanges all that waits for an empty buffer.
-// The bytes still count against the write budget, until the caller subtracts them.
-func (m *mailbox) beginStep(spare []event) (events []event, bytes, ticks int, awaitsTurn bool) {
+// beginStep takes all that waits. The bytes still count against the write budget, until the caller subtracts them.
+func (m *mailbox) beginStep() (events []event, bytes, ticks int, awaitsTurn bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	events, ticks, awaitsTurn = m.events, int(m.ticks), m.deferred && !m.hasTurn
-	m.events = spare
+	m.events, m.spare = m.spare[:0], nil
 	m.ticks, m.due, m.hinted, m.hasTurn = 0, false, false, false
 	bytes, m.bytes = m.bytes, 0
 	return events, bytes, ticks, awaitsTurn
 }
 
 // endStep takes what a step has left for the fields of the same names. wake is as for put.
-func (m *mailbox) endStep(skipTicks uint8, busy, awaitsCommit bool, lazy *lazyEvents) (wake bool) {
+func (m *mailbox) endStep(spare []event, skipTicks uint8, busy, awaitsCommit bool) (wake bool) {
 	m.skipTicks.Store(uint32(skipTicks))
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.busy, m.awaitsCommit = busy, awaitsCommit
+	m.spare, m.busy, m.awaitsCommit = spare, busy, awaitsCommit
 	m.scheduled = m.wantsStep() && !m.closed
-	if !m.scheduled {
-		m.lazy = lazy
-	}
 	return m.scheduled
 }
 
@@ -166,10 +144,11 @@ func (m *mailbox) tick(missed uint8) (due bool) {
 	return !waits
 }
 
-// trim frees the buffer of a group that quiesces.
+// trim frees the buffers of a group that quiesces.
 func (m *mailbox) trim() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.spare = nil
 	if len(m.events) == 0 {
 		m.events = nil
 	}

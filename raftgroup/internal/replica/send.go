@@ -137,22 +137,17 @@ func (ss *sessions) onQueueFull(m *raftpb.Message, ending *endingSessions) {
 // transmit gives a message to the network.
 func (g *Replica) transmit(node id.Node, m *raftpb.Message) error {
 	g.logView().Show(m, g.leader.changeIndex)
-	err := g.encodeAndSend(node, m, isPatient(m, g.lastIndex))
-	if err == nil && m.GetType() == raftpb.MsgApp {
-		g.beats.OnAppend(m.GetTo())
-	}
-	return err
-}
-
-// encodeAndSend is the part of transmit that may run outside the step.
-func (g *Replica) encodeAndSend(node id.Node, m *raftpb.Message, patient bool) error {
 	payload, parts, err := raftcodec.Encode(wire.KindRaft, m)
 	if err != nil {
 		return err
 	}
-	return g.host.Network.Send(node, api.Message{
-		Group: g.key, From: g.self, To: id.Replica(m.GetTo()), Payload: payload, Parts: parts, Urgent: wire.Urgent(m), Patient: patient,
+	err = g.host.Network.Send(node, api.Message{
+		Group: g.key, From: g.self, To: id.Replica(m.GetTo()), Payload: payload, Parts: parts, Urgent: wire.Urgent(m), Patient: isPatient(m, g.lastIndex),
 	})
+	if err == nil && m.GetType() == raftpb.MsgApp {
+		g.beats.OnAppend(m.GetTo())
+	}
+	return err
 }
 
 // tell sends another replica what is no message of raft's. It may be lost.

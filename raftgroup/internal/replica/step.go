@@ -16,9 +16,9 @@ import (
 // run is the step: it takes what is in the mailbox, works it off and lets
 // raft's effects out. The host calls it from one worker at a time.
 func (g *Replica) run(now time.Time) {
+	events, bytes, ticks, awaitsTurn := g.mailbox.beginStep()
 	g.now = now
 	g.restoreActiveState()
-	events, bytes, ticks, awaitsTurn := g.mailbox.beginStep(g.spareEvents)
 	g.awaitsTurn = awaitsTurn
 	g.contain(func() { g.step(events, ticks) })
 	g.host.unwritten.Add(-int64(bytes)) // not sooner: the entries among them count again only once they are appends
@@ -28,14 +28,12 @@ func (g *Replica) run(now time.Time) {
 	// Its next tick must not wait for a pause more: the heartbeat is due then, or a time-out may be.
 	pausing := skipTicks > 0 && (g.isLeader() || slices.ContainsFunc(g.sessions.subs, func(s *Session) bool { return s.prop.Unsettled() > 0 }))
 	awaitsCommit := !g.isLeader() && g.hinted.Acked() > g.hardState.GetCommit()
-	lazy := g.listLazyEvents()
 	clear(events)
-	g.spareEvents = events[:0]
 	if g.quietness.quiet && g.quietness.deferred == deferredNothing {
-		g.spareEvents = nil
 		g.releaseActiveState(g.rn.term())
+		events = nil
 	}
-	if g.mailbox.endStep(skipTicks, worked && !pausing, awaitsCommit, lazy) {
+	if g.mailbox.endStep(events[:0], skipTicks, worked && !pausing, awaitsCommit) {
 		g.host.enqueue(g)
 	}
 }
@@ -103,7 +101,9 @@ func (g *Replica) step(events []event, ticks int) {
 	g.sessions.propose(g)
 	g.drainReady()
 	g.firstCatchUp.step(g)
-	g.notices.endStep(g)
+	if !g.awaitsTurn {
+		g.notices.flush(g)
+	}
 	if now := g.sessions.setupProgress(g.state, g.lead); now != setup && now.lead != raft.None {
 		g.Post(now)
 	}

@@ -65,13 +65,16 @@ func TestWhichStepsAreTurns(t *testing.T) {
 	}
 }
 
-func TestCrowdedLeaderHoldsOnlyCommitNotices(t *testing.T) {
+func TestOnlyCommitNoticesOfCrowdedLeadersAreHeld(t *testing.T) {
 	t.Parallel()
 	batches := []*raftpb.Entry{{Data: grouplog.EncodeBatch(nil, 1, 1, 1, []grouplog.Item{{Payload: []byte("x")}})}}
 	appendTo := func(to uint64, entries ...*raftpb.Entry) *raftpb.Message {
 		return &raftpb.Message{Type: raftpb.MsgApp.Enum(), To: fixture.U64(to), Entries: entries}
 	}
 	var held heldNotices
+	if held.hold(&Replica{host: bareRuntime(hostenv.Config{})}, appendTo(2), batches) {
+		t.Error("an idle node holds a notice")
+	}
 	h, _ := crowdedRuntime()
 	g := &Replica{host: h, activeState: new(activeState)}
 	if held.hold(g, appendTo(2), nil) || held.hold(g, appendTo(2), []*raftpb.Entry{{Type: raftpb.EntryConfChangeV2.Enum()}}) {
@@ -86,7 +89,7 @@ func TestCrowdedLeaderHoldsOnlyCommitNotices(t *testing.T) {
 	if held.hold(g, appendTo(2, batches...), batches) {
 		t.Error("entries are held")
 	}
-	if len(held.messages) != 1 || held.messages[0] != newest {
-		t.Errorf("held are %v, want only the newest notice to replica 3", held.messages)
+	if len(held) != 1 || held[0] != newest {
+		t.Errorf("held are %v, want only the newest notice to replica 3", held)
 	}
 }

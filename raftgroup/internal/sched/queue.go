@@ -93,13 +93,6 @@ func (q *Queue[T]) Take(wait bool) (g T, deferred bool) {
 	return g, deferred
 }
 
-// IsEmpty reports whether no group waits.
-func (q *Queue[T]) IsEmpty() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.isEmpty()
-}
-
 func (q *Queue[T]) isEmpty() bool { return q.groups.len()+q.deferred.len()+len(q.first) == 0 }
 
 // Close wakes all callers of Take, and hands out nothing more.

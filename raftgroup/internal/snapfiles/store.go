@@ -44,11 +44,6 @@ func (st *Store) NoteAppend() { st.snapshotWrites.appends.Add(1) }
 // NoteAppended records that the log has answered an append.
 func (st *Store) NoteAppended() { st.snapshotWrites.answers.Add(1) }
 
-// HasAppends reports whether the log has yet to answer an append.
-func (st *Store) HasAppends() bool {
-	return st.snapshotWrites.answers.Load() < st.snapshotWrites.appends.Load()
-}
-
 // WriteTime is how long pacing may delay a snapshot of that size.
 func (st *Store) WriteTime(size int64) time.Duration { return st.snapshotWrites.duration(size) }
 

@@ -85,9 +85,9 @@ func (ps *Proposals) callerReturns() {
 		return
 	}
 	ps.mu.Lock()
-	waiting, watched := ps.gathering.waiting, ps.endReturnWatchLocked()
+	waiting := ps.gathering.waiting
 	ps.mu.Unlock()
-	if waiting || watched {
+	if waiting {
 		ps.wakeSource()
 	}
 }

@@ -32,7 +32,6 @@ type Proposals struct {
 	inbox        []grouplog.Proposal
 	spare        []grouplog.Proposal // an inbox that was worked off, for its room
 	gathering    gathering
-	returnWatch  returnWatch
 	gone         bool // off its group for good: no group may take it on any more
 	unsettled    bool // while it has no group: the fate of some proposals in its window is open
 	hasAbandoned bool // a caller has given up since the last takeInbox
