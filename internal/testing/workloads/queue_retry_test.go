@@ -198,7 +198,10 @@ func TestQueueServesDistantConsumers(t *testing.T) {
 		})
 	}
 	producer, shares := c.connect(leader), make(map[uint16]int)
+	farReader := c.connect(far)
 	for range items {
+		// The far consumer needs a trip to get in line again. On a fast machine, the others would take many items meanwhile.
+		farReader.must(queueOp{Do: "length"})
 		producer.must(queueOp{"put", delivery{Value: producer.unique()}})
 		shares[<-served]++
 	}
