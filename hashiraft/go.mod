@@ -3,7 +3,7 @@ module github.com/copycat-replication/copycat/hashiraft
 go 1.26.0
 
 require (
-	github.com/copycat-replication/copycat v0.0.0-20270101222005-9f4a5fb1d92f
+	github.com/copycat-replication/copycat v0.0.0-20270102160138-a8eed9d1e7cc
 	github.com/hashicorp/raft v1.7.3
 )
 
