@@ -332,9 +332,9 @@ func TestRefusedSnapshotsAreRequestedInRounds(t *testing.T) {
 		expectRefusals(0, 0)
 		d.propose(sub, 20, `{}`)
 		time.Sleep(5 * time.Second)
-		expectRefusals(1, 3)
+		expectRefusals(1, 1)
 		time.Sleep(20 * time.Minute)
-		expectRefusals(7, 10)
+		expectRefusals(5, 5)
 		if !d.status().Quiet {
 			d.t.Error("the group has not quiesced")
 		}

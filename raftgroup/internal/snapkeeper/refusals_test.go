@@ -359,3 +359,14 @@ func TestSnapshotAwaitsNoDigestFromAnIncompleteCopy(t *testing.T) {
 	s.check(!s.refusals.IsRefused(s.state()), "the producer has not refused")
 	s.expect(s.review(1, 2, 3), "announce A")
 }
+
+// An incomplete copy proves that there is state, whatever the other subscribers answer after it.
+func TestEmptySnapshotWaitsAfterADeclineAndALaterFailure(t *testing.T) {
+	s := newScript(t, "aaa", 1)
+	s.request(2)
+	s.decline()
+	s.request(3)
+	s.fail()
+	s.storeEmpty(s.request(1), 0)
+	s.expect(s.review(), "")
+}

@@ -7,11 +7,8 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
-// maxBackoff bounds the doubling of a producer's time.
+// maxBackoff bounds the doubling of a producer's time, and of the pause between rounds.
 const maxBackoff = 5
-
-// maxRoundBackoff keeps the doubling of the pause between rounds from overflowing.
-const maxRoundBackoff = 16
 
 // Requests is a leader's record of the snapshots that it has requested. The zero value has none.
 type Requests struct {
@@ -93,11 +90,11 @@ func (r *Requests) NextRound(f Facts, p Patience) time.Time {
 	if r.essential && !round.required {
 		return f.Now
 	}
-	longest := p.Timeout << maxBackoff
+	pause := p.Timeout // each refusal sets a channel subscriber back to the last snapshot
 	if r.failed >= round.first {
-		longest = p.Retry << maxBackoff // a disk has failed, as in IsOverdue
+		pause = p.Retry // a disk has failed, as in IsOverdue
 	}
-	return round.began.Add(min(p.Retry<<min(round.attempt, maxRoundBackoff), longest))
+	return round.began.Add(pause << min(round.attempt, maxBackoff))
 }
 
 // MaySend reports whether the last request is old enough, and applied. The followers commit a request without this

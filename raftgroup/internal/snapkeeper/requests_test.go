@@ -50,9 +50,10 @@ func TestSuggestedSnapshotIsDispensableUnlessItIsWantedToo(t *testing.T) {
 	s.expect(s.send(), "ask 1")
 }
 
+// Each refusal sets a channel subscriber back to the last snapshot, so even the first pause is long.
 func TestPauseDoublesForEachRound(t *testing.T) {
 	s := newScript(t, "aaa", 1)
-	for attempt, pause := range map[uint32]time.Duration{0: 2 * time.Second, 1: 4 * time.Second, 8: 512 * time.Second, 9: 16 * time.Minute, 64: 16 * time.Minute} {
+	for attempt, pause := range map[uint32]time.Duration{0: 30 * time.Second, 1: time.Minute, 4: 8 * time.Minute, 5: 16 * time.Minute, 64: 16 * time.Minute} {
 		began := s.now
 		s.beginAttempt(attempt)
 		s.failRound()
