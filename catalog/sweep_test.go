@@ -1,8 +1,11 @@
 package catalog
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -117,13 +120,71 @@ func TestSweepAsksAboutAll(t *testing.T) {
 	})
 }
 
+// TestAwaitedStructureIsCheckedAtTheNextSweep: Open has found a deleted structure in stale gossip, and waits for it.
+func TestAwaitedStructureIsCheckedAtTheNextSweep(t *testing.T) {
+	trio(t, func(t *testing.T, s *Service, e *countingEngine, d *livesDirectory, holders []*Service, _ []*fakeEngine) {
+		holder := holders[0]
+		d.set(Incarnation, holder.cfg.Node)
+		g := mustCommit(t, holder, create(1, 1, 0)).Record.Group()
+		mustCommit(t, holder, deleteCommand{structure: g.Structure, birth: g.Incarnation.Birth})
+		time.Sleep(s.cfg.Patience) // the first sweeps come sooner
+		e.set(func() { e.waiting = []id.Structure{g.Structure} })
+		time.Sleep(2 * s.cfg.Patience / sweepsPerPatience)
+		synctest.Wait()
+		if waiting := e.Waiting(); len(waiting) != 0 {
+			t.Errorf("after two sweeps, the node still waits for %v", waiting)
+		}
+	})
+}
+
+// countingNetwork counts the RPCs that it passes on.
+type countingNetwork struct {
+	fakeNetwork
+	calls atomic.Int64
+}
+
+func (n *countingNetwork) Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {
+	n.calls.Add(1)
+	return n.fakeNetwork.Call(ctx, to, method, request)
+}
+
+// TestAwaitedStructuresCostFewLookups: subscriptions wait for structures that are not deleted, but unreachable.
+func TestAwaitedStructuresCostFewLookups(t *testing.T) {
+	for awaited, want := range map[uint64]int64{1: 2, 1000: 60 * perSweep} {
+		t.Run(fmt.Sprint(awaited), func(t *testing.T) {
+			trio(t, func(t *testing.T, _ *Service, _ *countingEngine, d *livesDirectory, holders []*Service, _ []*fakeEngine) {
+				d.set(Incarnation, holders[0].cfg.Node)
+				network := &countingNetwork{fakeNetwork: fakeNetwork{holders[0].cfg.Node: holders[0]}}
+				e := &countingEngine{fakeEngine: newFakeEngine()}
+				e.holds = false
+				defer e.close()
+				s, err := New(Config{Node: nodeID(4), Engine: e, Network: network, Directory: d, Clock: wallClock{}})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer s.Close()
+				time.Sleep(s.cfg.Patience) // the first sweeps come sooner
+				e.set(func() {
+					for i := range awaited {
+						e.waiting = append(e.waiting, structure(i+1))
+					}
+				})
+				time.Sleep(time.Minute)
+				if got := network.calls.Load(); got < int64(awaited) || got > want {
+					t.Errorf("%d lookups in a minute, want %d to %d", got, awaited, want)
+				}
+			})
+		})
+	}
+}
+
 // TestGroupIsDueOnce: a group of which a replica is here, and a copy that was set aside, is asked about once.
 func TestGroupIsDueOnce(t *testing.T) {
 	t.Parallel()
 	twice, once := id.Group{Structure: structure(1)}, id.Group{Structure: structure(2)}
 	now := time.Unix(1, 0)
 	at := map[id.Group]time.Time{twice: now, once: now}
-	got := slices.Concat(slices.Collect(due(at, []id.Group{twice, once, twice}, now, time.Second))...)
+	got := slices.Concat(slices.Collect(due(at, []id.Group{twice, once, twice}, now, time.Second, time.Second))...)
 	if want := []id.Group{twice, once}; !slices.Equal(got, want) {
 		t.Errorf("due: %v, want %v", got, want)
 	}
