@@ -93,7 +93,8 @@ func (v Values[T]) Decode(stored []byte) (T, error) {
 	return v.decode(stored)
 }
 
-// DecodeString is Decode for bytes that are stored in a string. It copies them once.
+// DecodeString is Decode for bytes that are stored in a string. It copies them once. A codec gets nil for an empty
+// value, as it does from a decoded protobuf message.
 func (v Values[T]) DecodeString(stored string) (value T, _ error) {
 	if !v.custom {
 		switch target := any(&value).(type) {
@@ -104,6 +105,9 @@ func (v Values[T]) DecodeString(stored string) (value T, _ error) {
 			*target = []byte(stored)
 			return value, nil
 		}
+	}
+	if stored == "" {
+		return v.decode(nil)
 	}
 	return v.decode([]byte(stored))
 }
