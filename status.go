@@ -215,6 +215,7 @@ type Options struct {
 	SnapshotEntries       uint64
 	SnapshotBytes         uint64
 	ReadDelay             time.Duration // 0: none
+	VoterDataCenters      []string      // in the order of preference; empty: no list
 }
 
 func publicOptions(o raftgroup.Options) Options {
@@ -222,6 +223,7 @@ func publicOptions(o raftgroup.Options) Options {
 		Voters: int(o.Voters), DataCenters: int(o.DataCenters), LearnersPerDataCenter: int(o.LearnersPerDataCenter),
 		PinnedDataCenters: slices.Clone(o.PinnedDataCenters), PreferredDataCenter: o.PreferredDataCenter,
 		SnapshotEntries: o.SnapshotEntries, SnapshotBytes: o.SnapshotBytes, ReadDelay: o.ReadDelay,
+		VoterDataCenters: slices.Clone(o.VoterDataCenters),
 	}
 }
 

@@ -66,6 +66,7 @@ func seal(g raftgroup.Genesis) (raftgroup.Token, error) {
 	half := g.Token[len(g.Token)/2:]
 	clear(half)
 	g.Options, g.Succession = g.Options.WithDefaults(), nil // older builds do not hash it
+	g.Options.VoterDataCenters = nil                        // they drop it from a record, and the log repeats it
 	data, err := encodeGenesis(g).Marshal()
 	sum := sha256.Sum256(data)
 	copy(half, sum[:])

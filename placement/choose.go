@@ -47,13 +47,17 @@ type Options struct {
 	// should be; if it has a node it gets a voter, the first one of the plan. Of
 	// two data centers it gets the majority, if it has the nodes.
 	PreferredDataCenter string
+	// VoterDataCenters, if not empty, orders the data centers for the voters, among
+	// placements that are equally well spread. The others follow by their draws.
+	// It has no effect while the nodes are in exactly two data centers.
+	VoterDataCenters []string
 }
 
 // Plan says where the replicas of a structure should be.
 type Plan struct {
 	// Voters in rank order: as many as wished, or as there are nodes. A prefix
 	// is the answer for fewer voters. Use VoterTarget for an odd number. The
-	// first one should lead: it is the first of Leaders, too.
+	// first one should lead: without Options.VoterDataCenters, it is the first of Leaders, too.
 	Voters []id.Node
 	// Learners by the name of their data center, and in it in rank order.
 	Learners []id.Node
@@ -85,7 +89,7 @@ type rack struct {
 // chooser holds the nodes that may be chosen. In a rack they are taken in the
 // order of their draws, so that the next one of each is known.
 type chooser struct {
-	nodes []candidate   // by draw, the best first
+	nodes []candidate   // by Options.VoterDataCenters and then by draw, the best first
 	racks []*rack       // by their best draws
 	dcs   []*dataCenter // by their best draws
 	// lacking is how many more established nodes the voters need. While it is
@@ -152,8 +156,9 @@ func newChooser(structure id.Structure, nodes []Node, opt Options) *chooser {
 			c.nodes = append(c.nodes, candidate{Node: n, draw: drawOf(structure, n)})
 		}
 	}
+	listed := opt.Listed(nodes)
 	slices.SortFunc(c.nodes, func(a, b candidate) int {
-		return cmp.Or(a.draw.compare(b.draw), a.ID.Compare(b.ID))
+		return cmp.Or(cmp.Compare(listed[b.ID], listed[a.ID]), a.draw.compare(b.draw), a.ID.Compare(b.ID))
 	})
 	c.divide()
 	return c

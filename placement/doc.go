@@ -17,14 +17,15 @@
 //  1. whose data center has the fewest of the structure's voters so far,
 //  2. of those, whose rack has the fewest,
 //  3. of those, that is no [Node.Newcomer], until a majority is on such nodes,
-//  4. of those, with the smallest draw.
+//  4. of those, whose data center comes first in Options.VoterDataCenters,
+//  5. of those, with the smallest draw.
 //
 // Between the first two rules, the preferred one of exactly two data centers wins a tie, and with it
 // the majority.
 //
 // So the spread over data centers comes first, then over racks, then over
-// nodes, and chance, weighted by capacity, decides the rest. Load is not an
-// input: it would make replicas wander.
+// nodes. The list, and then chance, weighted by capacity, decide the rest. Load
+// is not an input: it would make replicas wander.
 //
 // This is the descent down the tree data center → rack → node of CRUSH, without
 // CRUSH's weights at the inner levels: the smallest of exponential draws is
@@ -55,6 +56,12 @@
 // optimal without x, and as no two draws are equal, B' = B-x+y. Draws are compared
 // as exact fractions of integers, and ties go to the smaller ID, so the optimum
 // is unique indeed, and the same on every machine: no floating point is involved.
+//
+// Options.VoterDataCenters keeps all that. It only changes the order of the nodes,
+// to the place of the data center in the list and then the draw, and the proof
+// holds for any order in which a node's place against another does not depend on
+// a third. The one exception is a join or a leave that leads to or from exactly two
+// data centers, where the list has no effect: the whole plan may change then.
 //
 // A prefix of Plan.Voters is the answer for fewer voters. So a caller that makes
 // the number odd by cutting the list loses nothing of the above.

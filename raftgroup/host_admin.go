@@ -29,12 +29,10 @@ const (
 // when a node says that the structure has ended and none is found that leads
 // it, which leaves open whether it was created anew since: the catalog knows;
 // ErrUnknownGroup or ErrNotLeader wrapped beside the context's error, when no
-// leader was found; an *UpgradeError for a read delay. After the context's error the change may still happen.
+// leader was found; an *UpgradeError for an option that a member's release lacks.
+// After the context's error the change may still happen.
 func (h *Host) Alter(ctx context.Context, s id.Structure, change OptionsChange, hints ...id.Node) (Options, error) {
-	if grouplog.SetsReadDelay(change) {
-		return h.alterReadDelay(ctx, s, change, hints)
-	}
-	return h.alter(ctx, s, change, hints)
+	return h.alterGated(ctx, s, change, hints)
 }
 
 func (h *Host) alter(ctx context.Context, s id.Structure, change OptionsChange, hints []id.Node) (Options, error) {

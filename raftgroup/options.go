@@ -29,6 +29,7 @@ const (
 	OptionPinnedDataCenters     = api.OptionPinnedDataCenters
 	OptionPreferredDataCenter   = api.OptionPreferredDataCenter
 	OptionReadDelay             = api.OptionReadDelay
+	OptionVoterDataCenters      = api.OptionVoterDataCenters
 )
 
 // Errors of what the log says.

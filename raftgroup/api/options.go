@@ -35,6 +35,9 @@ type Options struct {
 	// ReadDelay is how long each replica hides a committed entry from its subscriptions, so that read
 	// barriers need no round trip. Zero means none. It needs feature level 2.
 	ReadDelay time.Duration
+	// VoterDataCenters orders the data centers for the voters, among placements that are equally well spread.
+	// It needs feature level 4. The slice is shared and must not be changed.
+	VoterDataCenters []string
 }
 
 // WithDefaults puts the defaults in place of zeros.
@@ -52,7 +55,7 @@ func (o Options) Encode() *grouppb.Options {
 		Voters: o.Voters, DataCenters: o.DataCenters, MaxSessions: o.MaxSessions,
 		SnapshotEntries: o.SnapshotEntries, SnapshotBytes: o.SnapshotBytes,
 		LearnersPerDataCenter: o.LearnersPerDataCenter, PinnedDataCenters: o.PinnedDataCenters, PreferredDataCenter: o.PreferredDataCenter,
-		ReadDelay: int64(o.ReadDelay),
+		ReadDelay: int64(o.ReadDelay), VoterDataCenters: o.VoterDataCenters,
 	}
 }
 
@@ -74,6 +77,7 @@ const (
 	maxVoters         = 9  // each commit waits for a majority of them
 	maxLearnersPerDC  = 16 // each gets every entry
 	maxPinned         = 32
+	maxListed         = 32
 	maxDataCenterName = 64
 )
 
@@ -92,6 +96,7 @@ const (
 	OptionPinnedDataCenters     Option = 7
 	OptionPreferredDataCenter   Option = 8
 	OptionReadDelay             Option = 9
+	OptionVoterDataCenters      Option = 10
 )
 
 // OptionsChange sets some options and keeps the others, so that two changes of
@@ -123,6 +128,8 @@ func (c OptionsChange) Apply(to Options) Options {
 			to.PreferredDataCenter = c.Options.PreferredDataCenter
 		case OptionReadDelay:
 			to.ReadDelay = c.Options.ReadDelay
+		case OptionVoterDataCenters:
+			to.VoterDataCenters = c.Options.VoterDataCenters
 		}
 	}
 	return to.WithDefaults()
@@ -146,6 +153,14 @@ func (o Options) Check() error {
 		check(dc != "" && len(dc) <= maxDataCenterName, "pinned data center %q: its name has 1 to %d bytes", dc, maxDataCenterName)
 		check(!slices.Contains(o.PinnedDataCenters[:i], dc), "pinned data center %q is there twice", dc)
 	}
+	check(len(o.VoterDataCenters) <= maxListed, "%d data centers for the voters: %d at most", len(o.VoterDataCenters), maxListed)
+	listed := make(map[string]bool)
+	for _, dc := range o.VoterDataCenters[:min(len(o.VoterDataCenters), maxListed)] {
+		key := placement.DataCenterKey(dc)
+		check(dc != "" && len(dc) <= maxDataCenterName, "data center %q for the voters: its name has 1 to %d bytes", dc, maxDataCenterName)
+		check(!listed[key], "data center %q for the voters is listed twice", dc)
+		listed[key] = true
+	}
 	p := o.PreferredDataCenter
 	check(len(p) <= maxDataCenterName, "preferred data center %q: its name has %d bytes at most", p, maxDataCenterName)
 	check(p == "" || len(o.PinnedDataCenters) == 0 || slices.Contains(o.PinnedDataCenters, p), "preferred data center %q is none of the pinned ones", p)
@@ -160,7 +175,7 @@ func (o Options) Check() error {
 func (o Options) Placement() placement.Options {
 	return placement.Options{
 		Voters: int(o.Voters), DataCenters: int(o.DataCenters), LearnersPerDataCenter: int(o.LearnersPerDataCenter),
-		PinnedDataCenters: o.PinnedDataCenters, PreferredDataCenter: o.PreferredDataCenter,
+		PinnedDataCenters: o.PinnedDataCenters, PreferredDataCenter: o.PreferredDataCenter, VoterDataCenters: o.VoterDataCenters,
 	}
 }
 

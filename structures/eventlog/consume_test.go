@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
+	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/structures"
 )
 
@@ -250,7 +251,7 @@ func TestConsumeOnAFullDisk(t *testing.T) {
 
 func TestConsumeHandlesNothingThatItCannotStore(t *testing.T) {
 	t.Parallel()
-	virtual.Run(t, virtual.Options{Nodes: 1, LevelsBehind: 1}, func(t *testing.T, c *virtual.Cluster) {
+	virtual.Run(t, virtual.Options{Nodes: 1, LevelsBehind: raftgroup.FeatureLevel - 2}, func(t *testing.T, c *virtual.Cluster) {
 		l := rig.Must(Open[int](t.Context(), c.Node(0), "l"))(t)
 		rig.Must(l.Append(t.Context(), 1, 2))(t)
 		values, err := consumeUntil(t.Context(), l, 2)

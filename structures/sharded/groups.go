@@ -65,7 +65,7 @@ func (h *host) placementOf(ctx context.Context, index uint32) ([]copycat.Allocat
 	placement := []copycat.AllocationOption{
 		copycat.WithVoters(int(o.Voters)), copycat.WithLearnersPerDataCenter(int(o.LearnersPerDataCenter)),
 		copycat.WithPinnedDataCenters(o.PinnedDataCenters...), copycat.WithPreferredDataCenter(o.PreferredDataCenter),
-		copycat.WithReadDelay(o.ReadDelay),
+		copycat.WithVoterDataCenters(o.VoterDataCenters...), copycat.WithReadDelay(o.ReadDelay),
 	}
 	if o.DataCenters > 0 {
 		placement = append(placement, copycat.WithDataCenterReplicas(int(o.DataCenters)))

@@ -84,8 +84,8 @@ func unknownDataCenters(opt raftgroup.Options, known []string) (unknown []string
 	if len(named) == 0 && opt.PreferredDataCenter != "" { // with pins, it is one of them
 		named = []string{opt.PreferredDataCenter}
 	}
-	for _, name := range named {
-		if !slices.ContainsFunc(known, func(k string) bool { return placement.SameDataCenter(name, k) }) {
+	for _, name := range slices.Concat(named, opt.VoterDataCenters) {
+		if isIt := func(k string) bool { return placement.SameDataCenter(name, k) }; !slices.ContainsFunc(known, isIt) && !slices.ContainsFunc(unknown, isIt) {
 			unknown = append(unknown, name)
 		}
 	}

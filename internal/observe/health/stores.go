@@ -53,6 +53,8 @@ func differingOption(a, b raftgroup.Options) string {
 		return "pinned data centers"
 	case a.PreferredDataCenter != b.PreferredDataCenter:
 		return "preferred data center"
+	case !slices.Equal(a.VoterDataCenters, b.VoterDataCenters):
+		return "data centers for the voters"
 	case a.ReadDelay != b.ReadDelay:
 		return "read delay"
 	}

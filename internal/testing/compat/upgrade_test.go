@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	current = raftgroup.FeatureLevel
+	current = upgrade.LastGated
 	earlier = current - 1
 	// settle is enough for a change to reach all nodes, and for their answer to do so.
 	settle = 5 * time.Second
@@ -57,7 +57,7 @@ func (c *cluster) logged(text string) int {
 func run(t *testing.T, nodes int, test func(*testing.T, *cluster)) {
 	t.Parallel()
 	c := new(cluster)
-	opt := virtual.Options{Nodes: nodes, LevelsBehind: 1, Log: io.MultiWriter(c, t.Output()), Configure: func(i int, cfg *copycat.Config) { cfg.NonVoting = i > 2 }}
+	opt := virtual.Options{Nodes: nodes, LevelsBehind: raftgroup.FeatureLevel - earlier, Log: io.MultiWriter(c, t.Output()), Configure: func(i int, cfg *copycat.Config) { cfg.NonVoting = i > 2 }}
 	virtual.Run(t, opt, func(t *testing.T, v *virtual.Cluster) {
 		c.Cluster, c.t = v, t
 		test(t, c)

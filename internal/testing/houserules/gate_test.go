@@ -41,6 +41,7 @@ var ungated = map[string]string{
 	"raftgroup/internal/hostenv.ClusterLevel":        "it only reports",
 	"raftgroup.FeatureLevel":                         "it only reports",
 	"raftgroup/internal/grouplog.stateVersion":       "it is the newest version that the decoder reads",
+	"raftgroup/internal/grouplog.voterListLevel":     "the program sets the list",
 	"raftgroup/internal/grouplog.applyLevel":         "it refuses newer levels",
 	"raftgroup/internal/replica.campaignFirst":       "it raises nothing",
 	"raftgroup/internal/replica.beginEpoch":          "it raises to level 2, which has no gate",

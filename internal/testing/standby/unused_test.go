@@ -176,9 +176,10 @@ func (s sites) voterOutsideTheCatalog(names []string) (node int, name string) {
 }
 
 func TestStrayNodeIsNoThirdSite(t *testing.T) {
+	const earlier = 2 // the upgrade from this feature level has to be finalized
 	withLayout(t, "aab", func(t *testing.T, s sites) {
 		stray := s.Add(func(_ int, cfg *copycat.Config) { cfg.DataCenter = "typo" })
-		s.SetLevel(stray, raftgroup.FeatureLevel-1)
+		s.SetLevel(stray, earlier)
 		s.ok(s.Start(stray))
 		time.Sleep(5 * time.Second)
 		s.Stop(stray)
@@ -200,7 +201,7 @@ func TestStrayNodeIsNoThirdSite(t *testing.T) {
 		if err := s.tryStandby(0); err == nil || errors.Is(err, copycat.ErrNoStandby) {
 			t.Errorf("while the standby is down: %v", err)
 		}
-	}, func(opt *virtual.Options) { opt.LevelsBehind = 1 })
+	}, func(opt *virtual.Options) { opt.LevelsBehind = raftgroup.FeatureLevel - earlier })
 }
 
 func TestOldSiteReturnsBesideANewStandby(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -18,7 +19,7 @@ type finalization struct{ asked, confirmed atomic.Bool }
 // levelsBehind makes the earlier release found the cluster, if the plan has an upgrade.
 func (p *plan) levelsBehind() uint32 {
 	if p.on["upgrade"] {
-		return 1
+		return raftgroup.FeatureLevel - (upgrade.LastGated - 1)
 	}
 	return 0
 }

@@ -40,7 +40,7 @@ func (f Fork) Rewrite(e *raftpb.Entry) (*raftpb.Entry, error) {
 	case KindNone, KindReplicaIntent, KindIntentAbandon, KindSnapshotRequest, KindSnapshotAnnounce, KindDigest, KindKeyRelease:
 	case KindFeatureLevel:
 		if o.OK {
-			kind, body = o.Kind, &grouppb.FeatureLevel{Level: uint32(f.Original.Level), Nodes: [][]byte{f.Node[:]}}
+			kind, body = o.Kind, f.Original.Raise(f.Original.Level, f.Node)
 		}
 	case KindRebuilt: // it has ended sessions
 		kind, body = o.Kind, &grouppb.Rebuilt{Replica: 1, Node: f.Node[:]}

@@ -23,9 +23,11 @@ const (
 	Level2 Level = 2
 	// Level3 adds version 3 of the ready-made structures' commands and snapshots.
 	Level3 Level = 3
+	// Level4 adds the list of data centers for the voters, and the large values of the ready-made structures.
+	Level4 Level = 4
 
 	// MaxLevel is the level that this build supports.
-	MaxLevel = Level3
+	MaxLevel = Level4
 )
 
 // Level is the level that a group must have before an entry of this kind is appended.
@@ -37,6 +39,18 @@ func (k Kind) Level() Level {
 		return LevelExtended
 	}
 	return LevelBase
+}
+
+// Raise returns the record that raises the group to a level, and vouches for some nodes.
+func (s *State) Raise(to Level, nodes ...id.Node) *grouppb.FeatureLevel {
+	m := &grouppb.FeatureLevel{Level: uint32(to)}
+	for _, node := range nodes {
+		m.Nodes = append(m.Nodes, node[:])
+	}
+	if to >= voterListLevel {
+		m.VoterDataCenters = s.Options.VoterDataCenters
+	}
+	return m
 }
 
 // MayRaise reports whether a record would raise the level: it must vouch for every member.
@@ -61,6 +75,7 @@ func (s *State) applyLevel(m *grouppb.FeatureLevel, clock int64, o *Outcome) err
 	if o.OK = s.MayRaise(m); !o.OK {
 		return nil
 	}
+	s.adoptVoterList(m)
 	s.Level = Level(m.Level)
 	s.Intents = slices.DeleteFunc(s.Intents, func(i Intent) bool { return !vouchesFor(m, i.Node) })
 	if !s.BaseSet {

@@ -15,7 +15,7 @@ type SnapshotRef = snapshot.Ref
 // Options are replicated with the group.
 type Options = api.Options
 
-const lastOption = api.OptionReadDelay
+const lastOption = api.OptionVoterDataCenters
 
 // DecodeOptions reads options as they were encoded; of nil, the zero ones.
 func DecodeOptions(m *grouppb.Options) Options {
@@ -26,7 +26,7 @@ func DecodeOptions(m *grouppb.Options) Options {
 		Voters: m.Voters, DataCenters: m.DataCenters, MaxSessions: m.MaxSessions,
 		SnapshotEntries: m.SnapshotEntries, SnapshotBytes: m.SnapshotBytes,
 		LearnersPerDataCenter: m.LearnersPerDataCenter, PinnedDataCenters: m.PinnedDataCenters, PreferredDataCenter: m.PreferredDataCenter,
-		ReadDelay: time.Duration(m.ReadDelay),
+		ReadDelay: time.Duration(m.ReadDelay), VoterDataCenters: m.VoterDataCenters,
 	}
 }
 
@@ -56,7 +56,10 @@ func (s *State) applyOptions(m *grouppb.OptionsChange, o *Outcome) error {
 	}
 	copy(o.Nonce[:], m.Nonce)
 	next := c.Apply(s.Options)
-	if s.Deleted || next.Check() != nil || SetsReadDelay(c) && !s.maySetReadDelay(m.Initial) {
+	if s.Deleted || next.Check() != nil || !s.hasLevelFor(c) {
+		return nil
+	}
+	if SetsReadDelay(c) && !s.maySetReadDelay(m.Initial) {
 		return nil
 	}
 	s.Options, o.OK = next, true

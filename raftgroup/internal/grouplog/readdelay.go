@@ -33,17 +33,11 @@ func (s *State) InitialReadDelay() *grouppb.OptionsChange {
 // IsDeleting reports whether a deletion waits for the read delay.
 func (s *State) IsDeleting() bool { return s.ReadDelay != nil && s.ReadDelay.Deleting && !s.Deleted }
 
-// SetsReadDelay reports whether a change of options needs feature level 2.
+// SetsReadDelay reports whether a change of options includes the read delay.
 func SetsReadDelay(c api.OptionsChange) bool { return slices.Contains(c.Fields, api.OptionReadDelay) }
 
-// WithoutReadDelay returns the rest of a change.
-func WithoutReadDelay(c api.OptionsChange) api.OptionsChange {
-	c.Fields = slices.DeleteFunc(slices.Clone(c.Fields), func(f api.Option) bool { return f == api.OptionReadDelay })
-	return c
-}
-
 func (s *State) maySetReadDelay(initial bool) bool {
-	return s.Level >= Level2 && !s.IsDeleting() && (!initial || s.ReadDelay == nil)
+	return !s.IsDeleting() && (!initial || s.ReadDelay == nil)
 }
 
 func (d *ReadDelay) encode() *grouppb.ReadDelay {

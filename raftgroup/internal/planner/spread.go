@@ -14,7 +14,7 @@ import (
 // pick returns the node that should get a voter beside those on keep: of those that were
 // given up the least often, so that many which refuse do not keep all turns for themselves; in the
 // data centers that the plan has, where the options limit them; where it
-// spreads the voters most; where there is a replica already; as placement has it.
+// spreads the voters most; in the first listed data center; where there is a replica already; as placement has it.
 func (v *View) pick(keep []id.Node) (best id.Node, ok bool) {
 	var spread placement.Spread
 	for _, n := range v.usable {
@@ -78,6 +78,7 @@ func (v *View) prefer(a, b id.Node, sa, sb placement.Spread) bool {
 		cmp.Compare(sb.PairsInDataCenter, sa.PairsInDataCenter),
 		v.compareForMajority(a, b),
 		sa.Compare(sb),
+		v.compareForList(a, b),
 		cmp.Compare(v.readiness(a), v.readiness(b)),
 		cmp.Compare(among(v.plan.Voters, a), among(v.plan.Voters, b)),
 		cmp.Compare(v.rank[b], v.rank[a]),
@@ -87,7 +88,7 @@ func (v *View) prefer(a, b id.Node, sa, sb placement.Spread) bool {
 // confined is 1 in a data center that the plan has, where the options limit
 // the number of data centers, and 1 anywhere if they do not.
 func (v *View) confined(n id.Node) int {
-	if dcs := int(v.Options.DataCenters); dcs <= 0 || dcs >= wishedVoters(v.Options) {
+	if !v.isConfined() {
 		return 1
 	}
 	return score(v.beside(n, v.plan.Voters) > 0)
@@ -108,24 +109,19 @@ func among(nodes []id.Node, n id.Node) int { return score(slices.Contains(nodes,
 func (v *View) improveSpread(d *Decision) bool {
 	now := v.nodesOf(v.Voters)
 	// With two nodes, the only voter moves for nothing but a switch-over between two sites.
-	ofTwoNodes := len(now) == 1 && wishedVoters(v.Options) > 1
 	hasPrimarySite := v.Sites != nil && v.Options.PreferredDataCenter != ""
-	if ofTwoNodes && (!hasPrimarySite || v.isPreferred(now[0])) {
+	if v.isOfTwoNodes() && (!hasPrimarySite || v.isPreferred(now[0])) {
 		return false
 	}
-	for _, n := range now {
-		if _, well := v.rank[n]; !well {
-			return false // it may be back soon
-		}
+	if !v.areUsable(now) {
+		return false
 	}
 	old, node := v.bestMove(now, false)
 	needed := []id.Node{node}
 	if old == 0 && placement.Better(now, v.plan.Voters, v.usable) {
 		// It takes other data centers, and the first move gains nothing. Were a later one refused, the voters would go back.
 		old, node = v.bestMove(now, true)
-		needed = slices.DeleteFunc(slices.Clone(v.plan.Voters), func(n id.Node) bool {
-			return n != node && (slices.Contains(now, n) || v.beside(n, v.plan.Voters) <= v.beside(n, now))
-		})
+		needed = v.plannedArrivals(now, node)
 	}
 	if old == 0 {
 		return false
@@ -134,10 +130,28 @@ func (v *View) improveSpread(d *Decision) bool {
 	if !v.MayMove && (!v.MayRespread || !v.isExposed(now)) {
 		return false
 	}
+	v.moveVote(d, old, node, needed)
+	return true
+}
+
+// areUsable reports whether all the nodes may hold a voter. One that may not could be back soon, so nothing moves meanwhile.
+func (v *View) areUsable(nodes []id.Node) bool {
+	return !slices.ContainsFunc(nodes, func(n id.Node) bool { _, well := v.rank[n]; return !well })
+}
+
+// plannedArrivals returns node, and the plan's other nodes in the data centers that have fewer voters than planned.
+func (v *View) plannedArrivals(now []id.Node, node id.Node) []id.Node {
+	return slices.DeleteFunc(slices.Clone(v.plan.Voters), func(n id.Node) bool {
+		return n != node && (slices.Contains(now, n) || v.beside(n, v.plan.Voters) <= v.beside(n, now))
+	})
+}
+
+// moveVote takes the next step of moving a vote to a node. The vote moves once all needed nodes have caught up.
+func (v *View) moveVote(d *Decision, old id.Replica, node id.Node, needed []id.Node) {
 	what := fmt.Sprintf("the voter on node %s is better off on node %s", v.Members[old], node)
 	d.Waits = what
 	if !v.haveCaughtUp(d, needed) {
-		return true
+		return
 	}
 	l := v.learnerOn(node)
 	next := append(slices.DeleteFunc(slices.Clone(v.Voters), func(r id.Replica) bool { return r == old }), l)
@@ -148,13 +162,15 @@ func (v *View) improveSpread(d *Decision) bool {
 	case old == v.Self && v.isDegraded(l): // the only voter leads
 	case !v.waitsForWrite(d, what, next):
 		d.replaceVoter(old, l, what)
-		if ofTwoNodes { // the old voter has the only other copy
+		if v.isOfTwoNodes() || v.keepsCopy(old) { // of two nodes, the old voter has the only other copy
 			d.Change[1] = SingleChange(raftpb.ConfChangeAddLearnerNode, old)
-			d.StayJoint = true
+			d.StayJoint = v.isOfTwoNodes() || old == v.Self
 		}
 	}
-	return true
 }
+
+// isOfTwoNodes reports, of a group that cannot grow, whether it has one voter only for lack of a third node.
+func (v *View) isOfTwoNodes() bool { return len(v.Voters) == 1 && wishedVoters(v.Options) > 1 }
 
 // haveCaughtUp reports whether each of the nodes has a learner that has caught up, and asks for those that are missing.
 func (v *View) haveCaughtUp(d *Decision, nodes []id.Node) bool {
@@ -187,7 +203,8 @@ func (v *View) bestMove(now []id.Node, inferior bool) (old id.Replica, to id.Nod
 				continue
 			}
 			closer := cmp.Compare(v.distance(best, inferior), v.distance(then, inferior))
-			if closer > 0 || closer == 0 && placement.Better(best, then, v.usable) {
+			better := cmp.Or(closer, placement.SpreadOf(then, v.usable).Compare(placement.SpreadOf(best, v.usable)))
+			if better > 0 || better == 0 && old != 0 && v.lackOfListed(then) < v.lackOfListed(best) {
 				best, old, to = then, r, n
 			}
 		}
@@ -233,6 +250,8 @@ func (v *View) unmetWish() string {
 		return fmt.Sprintf("voters in %d of %d desired data centers: no node in another one takes a replica", spread.DataCenters, v.Options.DataCenters)
 	case want != "" && !slices.ContainsFunc(now, v.isPreferred):
 		return fmt.Sprintf("no voter in data center %s, where the leader is to be: no node there takes a replica", want)
+	default:
+		return v.unmetList(now)
 	}
 	return ""
 }

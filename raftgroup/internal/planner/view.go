@@ -49,6 +49,7 @@ type View struct {
 	Internal          bool                // no user asked for this number of voters: the catalog
 	MayMove           bool                // a better membership has been possible for long enough
 	MayRespread       bool                // the same for a move that guards against the loss of a data center, which waits less
+	AwaitedLong       map[string]bool     // data centers that have been in Decision.Awaited for long enough
 	Unneeded          map[id.Replica]bool // learners that nobody has needed for long enough
 	Misplaced         map[id.Replica]bool // the same, for long enough where the options do not allow one
 	LeadElsewhereLong bool                // the lead could have been where the options wish for it for long enough
@@ -69,6 +70,7 @@ type View struct {
 	where  map[id.Node]Node
 	usable []placement.Node // may hold a replica
 	rank   map[id.Node]int  // of those that may hold one by the structure's options
+	listed map[id.Node]int  // see placement.Options.Listed
 	plan   placement.Plan
 	target int  // voters to grow to for now
 	capped bool // Options.Voters was lowered: see capVoters
@@ -86,6 +88,7 @@ type Decision struct {
 	Pending       bool         // what is here is on its way to what is wished: only time is missing
 	Better        bool         // a move would give a better spread, or fewer voters are desired
 	LeadElsewhere bool         // the lead could be where the options wish for it, and is not
+	Awaited       []string     // listed data centers to which a vote could move
 	Surplus       []id.Replica // learners that nobody needs
 	NoSpare       bool         // nobody can take a leaving voter's place, and few would be left
 	Sole          id.Replica   // it is to be the only voter, when it has shown that it writes
@@ -125,7 +128,7 @@ func (v *View) Decide() Decision {
 		return d
 	}
 	v.derive()
-	_ = v.handOverLead(&d) || v.lowerAsWished(&d) || v.replace(&d) || v.grow(&d) || v.improveSpread(&d)
+	_ = v.handOverLead(&d) || v.lowerAsWished(&d) || v.replace(&d) || v.grow(&d) || v.improveSpread(&d) || v.followList(&d)
 	v.leadAsWished(&d)
 	v.addLearners(&d)
 	v.move(&d)
@@ -156,6 +159,7 @@ func (v *View) derive() {
 	v.capVoters()
 	var order []id.Node
 	v.plan, order = placement.Rank(v.Structure, v.usable, v.Options.Placement())
+	v.listed = v.Options.Placement().Listed(v.usable)
 	v.rank = make(map[id.Node]int, len(order))
 	for i, n := range order {
 		v.rank[n] = i

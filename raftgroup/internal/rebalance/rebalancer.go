@@ -56,9 +56,10 @@ type Rebalancer struct {
 	move               *move
 	members            map[id.Replica]memberHealth // of those that are not well
 	placements         map[id.Node]*placementRequest
-	betterSince        time.Time // since when a better spread is possible; zero: it is not
-	noSpareSince       time.Time // since when nobody can take a leaving voter's place, and few would be left; zero: it is not so
-	unseenSince        time.Time // since when there has always been a learner whose node gossip does not see; zero: there is none
+	awaitedSince       map[string]time.Time // since when a vote could move to a listed data center
+	betterSince        time.Time            // since when a better spread is possible; zero: it is not
+	noSpareSince       time.Time            // since when nobody can take a leaving voter's place, and few would be left; zero: it is not so
+	unseenSince        time.Time            // since when there has always been a learner whose node gossip does not see; zero: there is none
 	soleVoter          soleVoterProbe
 	repairing          bool      // a voter's grace period runs, or its replacement
 	wished             uint32    // voters, at the last look
@@ -138,6 +139,7 @@ func (b *Rebalancer) rebalance(g *pass) {
 	b.trackIdle(g, d.Surplus)
 	if !grouplog.IsJoint(g.State.Conf) { // else nothing was derived
 		b.showMissing(g, v)
+		b.trackAwaited(g, d.Awaited)
 	}
 	if b.waits != d.Waits {
 		b.waits = d.Waits
@@ -225,6 +227,9 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		NoSpareLong:       !b.noSpareSince.IsZero() && g.Now.Sub(b.noSpareSince) >= min(g.Config.ReplaceAfter, spareTimeout),
 	}
 	v.MayRespread = !b.betterSince.IsZero() && g.Now.Sub(b.betterSince) >= min(g.Config.ReplaceAfter, respreadWait)
+	for center, since := range b.awaitedSince {
+		lazymap.Put(&v.AwaitedLong, center, g.Now.Sub(since) >= min(g.Config.ReplaceAfter, maxMoveWait))
+	}
 	var switchOver bool
 	if v.Options.PreferredDataCenter, switchOver = g.preferred(); switchOver {
 		v.MayMove, v.LeadElsewhereLong = v.MayRespread, true
@@ -297,6 +302,16 @@ func (b *Rebalancer) trackIdle(g *pass, surplus []id.Replica) {
 	}
 }
 
+// trackAwaited counts for how long a vote could have moved to each of some listed data centers.
+func (b *Rebalancer) trackAwaited(g *pass, centers []string) {
+	maps.DeleteFunc(b.awaitedSince, func(center string, _ time.Time) bool { return !slices.Contains(centers, center) })
+	for _, center := range centers {
+		if b.awaitedSince[center].IsZero() {
+			lazymap.Put(&b.awaitedSince, center, g.Now)
+		}
+	}
+}
+
 // CanRest reports whether time alone brings up nothing before a missing member is given up.
 // A change of the nodes wakes the group, or has this asked again. What the status shows is as of the last look:
 // nobody looks again while the group rests.
@@ -322,6 +337,7 @@ func (b *Rebalancer) CanRest(v View) bool {
 	b.crashLoops.setResting(true)
 	// What the next look would end: behind the rest it would seem to have lasted.
 	b.forgive()
+	b.trackAwaited(g, nil)
 	sched.TrackSince(&b.betterSince, d.Better, g.Now)
 	sched.TrackSince(&b.leadElsewhereSince, d.LeadElsewhere, g.Now)
 	return true

@@ -111,7 +111,7 @@ func (r *levelRequest) raise(g *Replica, want grouplog.Level) *api.UpgradeError 
 
 // surveyLevel sorts the group's nodes by whether they support a level.
 func surveyLevel(env *hostenv.Env, st *grouplog.State, want grouplog.Level) (*grouppb.FeatureLevel, *api.UpgradeError) {
-	raise, blocked := &grouppb.FeatureLevel{Level: uint32(want)}, &api.UpgradeError{Structure: st.Group.Structure}
+	raise, blocked := st.Raise(want), &api.UpgradeError{Structure: st.Group.Structure}
 	for _, node := range hostenv.NodesOf(st.Members) {
 		switch level, known := env.LevelOf(node); {
 		case !known && isAwayLearner(env, st, node):
@@ -165,7 +165,7 @@ func (d *leaderDuties) admitEntry(g *Replica, data []byte) bool {
 func (d *leaderDuties) mayRaise(g *Replica, data []byte) bool {
 	var m grouppb.FeatureLevel
 	stable := (g.isFirstLeader() || g.state.Term == g.rn.term() && g.state.Index >= d.lastConfEntry) && !d.changePending(g.now)
-	return stable && grouplog.DecodeRecord(data, &m) == nil && g.state.MayRaise(&m)
+	return stable && grouplog.DecodeRecord(data, &m) == nil && g.state.MayRaise(&m) && !g.state.DropsVoterList(&m)
 }
 
 // eligibleNodes marks the nodes that are too old for the group, so that placement passes over them.

@@ -57,7 +57,7 @@ func (g *Replica) followImport() {
 		w.progressAt = time.Time{}
 		return
 	}
-	nodes := PossibleVoters(eligibleNodes(g.host.Env, g.state.Level, g.host.LiveNodes()), g.state.Options)
+	nodes := PossibleVoters(eligibleNodes(g.host.Env, g.state.NeededLevel(), g.host.LiveNodes()), g.state.Options)
 	switch advanced := w.advance(g, nodes); {
 	case w.progressAt.IsZero() && len(nodes) < planner.FewVoters:
 	case w.progressAt.IsZero() || advanced:

@@ -21,7 +21,7 @@ func (d *leaderDuties) view(g *Replica, nodes []api.Node) rebalance.View {
 	v := rebalance.View{
 		Now: g.now, Self: g.self, Config: &g.host.Config, Log: g.log, Probes: probes{g},
 		State: g.state, Commit: st.GetCommit(), LastIndex: g.lastIndex, SnapshotSize: g.snaps.Held().Size,
-		Progress: make([]rebalance.Progress, 0, len(g.state.Members)), Nodes: eligibleNodes(g.host.Env, g.state.Level, g.withoutFull(nodes)),
+		Progress: make([]rebalance.Progress, 0, len(g.state.Members)), Nodes: eligibleNodes(g.host.Env, g.state.NeededLevel(), g.withoutFull(nodes)),
 		Sites: g.pairedSites(), TransferredAt: d.transferredAt, Transferring: st.LeadTransferee != raft.None, ChangePending: d.changePending(g.now),
 		Writing: g.disk.isWritingEntries(), SlowClock: g.clock.IsSlow(), Passive: g.sessions.onlyFollowed(), SessionsMissing: len(d.missingSessions) > 0,
 		ChosenByOperator: d.chosenByOperator,

@@ -65,7 +65,7 @@ func (g *Replica) isIdle() bool {
 	switch {
 	case g.rn == nil || !g.health.IsIdle() || g.guard.InDispute(g.now):
 		return false
-	case g.lead == raft.None || g.state.Deleted || g.state.IsDeleting() || awaitsReadDelay(g): // what is deleted waits to be removed
+	case g.lead == raft.None || g.state.Deleted || g.state.IsDeleting() || awaitsGenesisOptions(g): // what is deleted waits to be removed
 		return false
 	case !g.leaderContact.lostAt.IsZero(): // a learner, whose next tick ends that, now that its leader is heard
 		return false

@@ -92,16 +92,3 @@ func errDeleting(g *Replica) error {
 func awaitsReadDelay(g *Replica) bool {
 	return g.state.NeedsReadDelay() && delayOf(g).blockedAt.IsZero()
 }
-
-// prepareAlter returns a change in the form that the group's feature level allows. If there is none, it
-// proposes the raise and returns false, with the nodes that prevent it, if any.
-func prepareAlter(g *Replica, c api.OptionsChange) (_ api.OptionsChange, ready bool, blocked *api.UpgradeError) {
-	switch {
-	case !grouplog.SetsReadDelay(c):
-	case c.Options.ReadDelay == 0 && g.state.Options.ReadDelay == 0 && g.state.ReadDelay == nil:
-		c = grouplog.WithoutReadDelay(c)
-	case g.state.Level < grouplog.Level2:
-		return c, false, delayOf(g).level.raise(g, grouplog.Level2)
-	}
-	return c, true, nil
-}

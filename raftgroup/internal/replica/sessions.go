@@ -127,7 +127,7 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 	if !g.isRunning() || g.ending.isClosing(sub.abandonedSession) || sub.prop.Session != 0 || sub.finished || g.state.Deleted || !sub.opening.IsDue(g.now, openRetry) {
 		return
 	}
-	if g.state.Level < sub.Level() || sub.NeedsEpoch() && !sub.level.granted || awaitsReadDelay(g) || !ss.checkKeys(g, sub) {
+	if g.state.Level < sub.Level() || sub.NeedsEpoch() && !sub.level.granted || awaitsGenesisOptions(g) || !ss.checkKeys(g, sub) {
 		return // see requestLevel
 	}
 	if hasEarlierOwners(g) || g.state.Index < g.rn.startCommit {

@@ -88,6 +88,7 @@ func (g *Replica) step(events []event, ticks int) {
 	if d := g.cursor.delay.Load(); d != nil {
 		d.step(g)
 	}
+	raiseForGenesis(g)
 	if g.timing != nil || g.state.Level > grouplog.LevelBase {
 		timingOf(g).step(g)
 	}

@@ -30,6 +30,9 @@ func MayVote(o gossip.Node) bool { return !o.Left && !o.NonVoting && !o.Drained 
 func (v *View) Picker(ctx context.Context, s id.Structure, opt raftgroup.Options) catalog.Picker {
 	return func(without []id.Node) []id.Node {
 		picked := v.candidates(s, opt, without)
+		if len(v.tooOldForList(opt, picked)) > 0 {
+			return nil
+		}
 		if len(picked) >= FirstVoters || opt.WithDefaults().Voters < FirstVoters {
 			return picked
 		}
@@ -42,6 +45,25 @@ func (v *View) Picker(ctx context.Context, s id.Structure, opt raftgroup.Options
 		}
 		return picked
 	}
+}
+
+// listLevel is the feature level of Options.VoterDataCenters.
+const listLevel = 4
+
+// tooOldForList returns the nodes that could become first voters and would drop the options' list of data centers:
+// those of picked, and with too few of these also the nodes that are down.
+func (v *View) tooOldForList(opt raftgroup.Options, picked []id.Node) []id.Node {
+	if len(opt.VoterDataCenters) == 0 {
+		return nil
+	}
+	nodes := slices.Clone(picked)
+	if len(picked) < FirstVoters {
+		nodes = append(nodes, slices.DeleteFunc(v.DeferrableVoters(opt), func(n id.Node) bool { return slices.Contains(picked, n) })...)
+	}
+	return slices.DeleteFunc(nodes, func(node id.Node) bool {
+		level, known := v.FeatureLevel(node)
+		return !known || level >= listLevel
+	})
 }
 
 // candidates returns the live nodes that may take a voter of a new structure, each once and the best first.
@@ -170,6 +192,9 @@ func (v *View) ExplainPlacement(err error, opt raftgroup.Options) error {
 	if names := DataCenters(v.LiveVoters()); !slices.ContainsFunc(names, opt.Placement().Allows) {
 		return fmt.Errorf("%w: no voting node is where the options allow; the data centers are %q", err, names)
 	}
+	if old := v.tooOldForList(opt, nil); len(old) > 0 {
+		return fmt.Errorf("%w: %w: upgrade or remove nodes %v, which would drop the list of data centers", err, raftgroup.ErrUpgradeRequired, old)
+	}
 	known, voters := v.expectedVoters(opt, v.RosterService.Outlook()), opt.WithDefaults().Voters
 	if voters < FirstVoters || len(known) < FirstVoters {
 		return err
@@ -204,6 +229,10 @@ func (v *View) Respell(change raftgroup.OptionsChange) raftgroup.OptionsChange {
 		if name := known(pin); !slices.Contains(o.PinnedDataCenters, name) {
 			o.PinnedDataCenters[i] = name
 		}
+	}
+	o.VoterDataCenters = slices.Clone(o.VoterDataCenters)
+	for i, name := range o.VoterDataCenters {
+		o.VoterDataCenters[i] = known(name)
 	}
 	if pins := Spellings(o.PreferredDataCenter, o.PinnedDataCenters); len(pins) == 1 {
 		o.PreferredDataCenter = pins[0]

@@ -150,7 +150,11 @@ func appendLayout(key []byte, g *raftgroup.GroupStatus, opt placement.Options) [
 	for _, pin := range opt.PinnedDataCenters {
 		key = strconv.AppendQuote(key, pin)
 	}
-	return strconv.AppendQuote(key, opt.PreferredDataCenter)
+	key = append(strconv.AppendQuote(key, opt.PreferredDataCenter), ';')
+	for _, listed := range opt.VoterDataCenters {
+		key = strconv.AppendQuote(key, listed)
+	}
+	return key
 }
 
 // canGrow reports whether a group wants three voters or more, and has the nodes for three.

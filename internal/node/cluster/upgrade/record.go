@@ -17,6 +17,9 @@ import (
 const (
 	// Ungated is the highest level whose automatic raises were released without a gate. Epochs depend on them.
 	Ungated = 2
+	// LastGated is the highest level that has an automatic raise. Only a program's own use raises a structure above it,
+	// so an upgrade from a release of this level has nothing to finalize. Raise it with the next automatic feature.
+	LastGated = 3
 	// lastUnrecorded is the level of the last release without a record. That release raises structures to it at once.
 	lastUnrecorded = 3
 	// Week is how long an upgrade stays open after the last node was upgraded.

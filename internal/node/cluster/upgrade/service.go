@@ -18,7 +18,7 @@ import (
 
 // Service is one node's part. It is safe for concurrent use.
 type Service struct {
-	Level uint32 // of this build
+	Level uint32 // of this build, but at most LastGated
 	Dir   *datadir.Dir
 	Peers *peers.View
 	Host  *raftgroup.Host // set after Prepare
@@ -84,7 +84,7 @@ func (s *Service) change(edit func(datadir.Upgrade) datadir.Upgrade) (datadir.Up
 		c, highest := s.survey()
 		s.census.Store(&c)
 		if s.restored {
-			r = raise(r, highest, Restored)
+			r = raise(r, min(highest, s.Level), Restored)
 		}
 		r, st = advance(r, c, s.Wall())
 	}

@@ -1,0 +1,35 @@
+package grouplog
+
+import (
+	"slices"
+
+	"github.com/copycat-replication/copycat/raftgroup/api"
+)
+
+// GatedOption is an option that a replica below some feature level does not know. Such a replica drops the option
+// from a genesis, and stops at a change that names it.
+type GatedOption struct {
+	Field api.Option
+	Level Level
+	IsSet func(Options) bool
+}
+
+// GatedOptions lists those options, the highest level first.
+var GatedOptions = [...]GatedOption{
+	{api.OptionVoterDataCenters, voterListLevel, func(o Options) bool { return len(o.VoterDataCenters) > 0 }},
+	{api.OptionReadDelay, Level2, func(o Options) bool { return o.ReadDelay != 0 }},
+}
+
+// IsIn reports whether a change sets or clears the option.
+func (o GatedOption) IsIn(c api.OptionsChange) bool { return slices.Contains(c.Fields, o.Field) }
+
+// Omit returns the rest of a change.
+func (o GatedOption) Omit(c api.OptionsChange) api.OptionsChange {
+	c.Fields = slices.DeleteFunc(slices.Clone(c.Fields), func(f api.Option) bool { return f == o.Field })
+	return c
+}
+
+// hasLevelFor reports whether every replica knows the options that a change names.
+func (s *State) hasLevelFor(c api.OptionsChange) bool {
+	return !slices.ContainsFunc(GatedOptions[:], func(o GatedOption) bool { return o.IsIn(c) && s.Level < o.Level })
+}
