@@ -57,6 +57,35 @@ func Example() {
 	// put 10 11
 }
 
+func ExampleMap() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "kv-example")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Hostname: "127.0.0.1"})
+	check(err)
+	defer cc.Shutdown()
+
+	m, err := kv.Open[int](ctx, cc, "stock")
+	check(err)
+	_, err = m.Put(ctx, "fruit/apples", 10)
+	check(err)
+
+	e, err := m.Get(ctx, "fruit/apples") // kv.ErrNotFound if the key does not exist
+	check(err)
+	_, err = m.CompareAndSwap(ctx, e.Key, e.Revision, e.Value-1) // kv.ErrConflict if another write came first
+	check(err)
+
+	for e, err := range m.Range(ctx, kv.Prefix("fruit/")) {
+		check(err)
+		fmt.Println(e.Key, e.Value)
+	}
+	_, err = m.Delete(ctx, "fruit/apples")
+	check(err)
+	check(m.Close(ctx))
+	// Output: fruit/apples 9
+}
+
 func ExampleWatcher() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "kv-example")

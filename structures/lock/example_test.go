@@ -20,6 +20,11 @@ func check(err error) {
 	}
 }
 
+func compact(ctx context.Context, token uint64) error {
+	fmt.Println("compacting with token", token)
+	return ctx.Err()
+}
+
 func Example() {
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "lock-example")
@@ -31,15 +36,10 @@ func Example() {
 
 	l, err := lock.Open(ctx, cc, "compactor", lock.WithTTL(2*time.Second))
 	check(err)
-	hold, err := l.Lock(ctx)
+	hold, err := l.Lock(ctx) // waits for the lock; TryLock would return lock.ErrLocked
 	check(err)
-	select {
-	case <-hold.Done(): // the lock is lost: stop the work
-	default:
-		fmt.Println("compacting with token", hold.Token())
-	}
-	check(hold.Unlock(ctx))
-
+	err = compact(hold.Context(), hold.Token()) // this context ends if the lock is lost
+	check(errors.Join(err, hold.Unlock(ctx)))
 	check(l.Close(ctx))
 	// Output:
 	// compacting with token 1

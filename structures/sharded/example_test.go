@@ -39,3 +39,54 @@ func Example() {
 	check(store.Close(ctx))
 	// Output: 90
 }
+
+func ExampleStore() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "sharded-example")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Hostname: "127.0.0.1"})
+	check(err)
+	defer cc.Shutdown()
+
+	store, err := sharded.Open[int](ctx, cc, "accounts", sharded.WithShards(2)) // on every server
+	check(err)
+	_, err = store.Put(ctx, "{42}/cash", 100)
+	check(err)
+
+	e, _, err := store.Get(ctx, "{42}/cash", copycat.Linearizable) // sharded.ErrNotFound if the key does not exist
+	check(err)
+	_, err = store.Put(ctx, e.Key, e.Value-10, sharded.IfRevision(e.Revision)) // sharded.ErrConflict if another write came first
+	check(err)
+
+	page, err := store.List(ctx, sharded.Query{Prefix: "{42}/"}) // for more, pass page.Next as After
+	check(err)
+	for _, e := range page.Entries {
+		fmt.Println(e.Key, e.Value)
+	}
+	check(store.Close(ctx))
+	// Output: {42}/cash 90
+}
+
+func ExampleStore_Watch() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "sharded-example")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Hostname: "127.0.0.1"})
+	check(err)
+	defer cc.Shutdown()
+	store, err := sharded.Open[int](ctx, cc, "accounts", sharded.WithShards(2))
+	check(err)
+
+	w, err := store.Watch(ctx, "{42}/", "") // the empty cursor means from now on
+	check(err)
+	defer w.Close()
+	_, err = store.Put(ctx, "{42}/cash", 100)
+	check(err)
+
+	event, err := w.Next(ctx)
+	check(err)
+	fmt.Println(event.Type, event.Key, event.Value)
+	// Output: put {42}/cash 100
+}

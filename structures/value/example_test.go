@@ -27,19 +27,32 @@ func Example() {
 
 	v, err := value.Open[string](ctx, cc, "log-level")
 	check(err)
-	old, err := v.Get(ctx)
+	_, err = v.Set(ctx, "info")
 	check(err)
-	revision, err := v.CompareAndSwap(ctx, old.Revision, "debug")
-	check(err) // value.ErrConflict if another write came first
+
+	e, err := v.Get(ctx)
+	check(err)
+	fmt.Println(e.Value, "at revision", e.Revision)
+	_, err = v.CompareAndSwap(ctx, e.Revision, "debug") // value.ErrConflict if another write came first
+	check(err)
+	check(v.Close(ctx))
+	// Output: info at revision 1
+}
+
+func ExampleCounter() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "value-example")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Hostname: "127.0.0.1"})
+	check(err)
+	defer cc.Shutdown()
 
 	visits, err := value.OpenCounter(ctx, cc, "visits")
 	check(err)
-	total, err := visits.Add(ctx, 5)
+	total, err := visits.Add(ctx, 5) // concurrent calls never conflict
 	check(err)
-	fmt.Println(revision, total)
-
+	fmt.Println(total)
 	check(visits.Close(ctx))
-	check(v.Close(ctx))
-	// Output:
-	// 1 5
+	// Output: 5
 }
