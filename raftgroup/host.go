@@ -23,6 +23,7 @@ type Host struct {
 	leftFiles []snapfiles.LeftFiles // of snapshots, when this host was made
 	balancer  balancer
 	stopped   stoppedReplicas
+	spares    spares
 
 	mu          sync.Mutex // guards what follows
 	closed      bool
@@ -121,6 +122,7 @@ func (h *Host) Tick() {
 	}
 	h.rt.Tick()
 	h.balancer.tick()
+	h.spares.tick(h)
 	if changed != nil {
 		h.registry.publish(changed)
 	}

@@ -38,6 +38,8 @@ type conn struct {
 	evidence *evidence
 	plain    bool // it lacks the key or TLS, although this node has it
 
+	carried atomic.Bool // a message has come in on it, so it is no spare
+
 	reading atomic.Pointer[time.Time] // since when a fetch has waited for its next frame
 
 	t          *Transport // nil during the handshake
@@ -127,6 +129,11 @@ func (t *Transport) dial(ctx context.Context, p *peer, use purpose) (*conn, erro
 	}
 	t.counters.dials.Add(1)
 	c, err := t.connect(ctx, p, use)
+	return t.finishDial(ctx, p, use, c, err)
+}
+
+// finishDial binds the peer to the process behind a new connection, or notes why there is none.
+func (t *Transport) finishDial(ctx context.Context, p *peer, use purpose, c *conn, err error) (*conn, error) {
 	if err == nil {
 		if err = p.vet(ctx, c.remote); err == nil {
 			err = p.reportUp(c.remote)
@@ -221,7 +228,9 @@ func (t *Transport) shakeHands(ctx context.Context, me *identity, raw net.Conn, 
 			err = fmt.Errorf("%s: %w", address, err)
 		}
 	}()
-	defer t.findPeer(node).beginHandshake(raw, use)()
+	if !me.forSpare {
+		defer t.findPeer(node).beginHandshake(raw, use)()
+	}
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.HandshakeTimeout)
 	defer cancel()
 	// Closing is the one way to interrupt a handshake that works for TLS too.

@@ -18,7 +18,8 @@
 // with an error, never short.
 //
 // Every queue, buffer, handler and connection is bounded (see Config), and a
-// node to which nothing is sent costs neither goroutine nor connection.
+// node to which nothing is sent costs neither goroutine nor connection, unless
+// KeepConnected asks for spare ones (spare.go).
 //
 // # Parts
 //

@@ -17,6 +17,7 @@ type liveness struct {
 	owed     bool      // that ping has no answer yet
 	dirty    bool      // used since that ping
 	sequence uint64
+	untested bool // it was a spare, and no ping has been answered since
 
 	dirtied time.Time     // when dirty was set
 	rtt     time.Duration // of the last ping that was answered
@@ -143,6 +144,20 @@ func (l *liveness) hear(now time.Time) {
 	l.mu.Lock()
 	l.heard = now
 	l.mu.Unlock()
+}
+
+// skipPong reports whether a pong answers the first ping on a former spare. A spare is often taken during a stall,
+// which a handshake would have waited out before the first ping. So that ping measures nothing, and the next one is
+// due at once.
+func (l *liveness) skipPong(now time.Time, number uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.untested || !l.owed || number != l.sequence {
+		return false
+	}
+	l.owed, l.untested, l.pinged = false, false, time.Time{}
+	l.useLocked(now)
+	return true
 }
 
 // pong notes the answer to a ping. It returns the round-trip time.

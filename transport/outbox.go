@@ -24,6 +24,7 @@ type outbox struct {
 	busy   bool    // somebody owns the sender
 	asleep bool    // the writer has nothing to do
 	listed bool    // in Transport.queued
+	spare  *spare  // nil unless one stands or is being dialed
 }
 
 func (o *outbox) init(p *peer, use purpose, limit int) {
@@ -112,7 +113,7 @@ func (o *outbox) sendAccepted(messages []Message) error {
 // better than a queue that is stale.
 func (o *outbox) write() {
 	p := o.peer
-	c, err := p.t.dial(p.t.ctx, p, o.purpose)
+	c, wasSpare, err := o.connect()
 	if err != nil {
 		if dropped := o.dropWaiting(0); dropped > 0 || o.purpose != purposeBulk {
 			p.dialFailed(err)
@@ -124,7 +125,7 @@ func (o *outbox) write() {
 	}
 	started := time.Now()
 	s := &sender{out: o, conn: c, try: tryWrite(c), live: newLiveness(&p.t.cfg, started), broken: make(chan struct{})}
-	c.live = s.live
+	c.live, s.live.untested = s.live, wasSpare
 	l := p.attach(c)
 	s.packer.piece, s.packer.hasFences = p.t.cfg.PieceBytes, o.purpose.carriesOrdinary()
 	s.packer.compress = p.t.cfg.Compress != nil && p.t.cfg.Compress(p.node)
@@ -135,8 +136,9 @@ func (o *outbox) write() {
 	p.detach(l)
 	reader.Wait()
 	p.ended(&p.dialBackoff, started, err)
-	if err == nil {
-		return // idle
+	if err == nil { // idle
+		o.startSpare()
+		return
 	}
 	if s.readErr != nil && !errors.Is(err, s.readErr) && !errors.Is(err, ErrStalled) {
 		err = fmt.Errorf("%w (%w)", err, s.readErr)
@@ -146,6 +148,17 @@ func (o *outbox) write() {
 		p.t.warnings.warn("broke "+p.node.String()+o.purpose.String(), "connection broke", "node", p.node, "for", o.purpose, "error", err)
 	}
 	p.reportDown(c.remote.incarnation, fmt.Errorf("%w: node %s: %w", ErrPeerDown, p.node, err), true)
+}
+
+// connect takes the spare, or dials.
+func (o *outbox) connect() (c *conn, wasSpare bool, err error) {
+	p, t := o.peer, o.peer.t
+	if c = o.takeSpare(); c != nil {
+		c, err = t.finishDial(t.ctx, p, o.purpose, c, nil)
+		return c, true, err
+	}
+	c, err = t.dial(t.ctx, p, o.purpose)
+	return c, false, err
 }
 
 // dropWaiting empties the queue and lets the next Send start a new writer.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,6 +26,8 @@ type peer struct {
 
 	rtt  atomic.Int64 // nanoseconds, smoothed; zero: never measured
 	used atomic.Int64 // when it was last looked up to be used, or lost a connection; Unix nanoseconds
+
+	sparesUntil atomic.Int64 // see Transport.KeepConnected; Unix nanoseconds
 
 	distance     distance
 	bbrRefusedAt atomic.Pointer[time.Time] // see Transport.LacksBBR
@@ -262,7 +265,7 @@ func (p *peer) attach(c *conn) *link {
 	if rerouted || p.outdated(c) {
 		closeQuietly(c.raw)
 	}
-	if len(olds) > 0 && c.remote.purpose.carriesOrdinary() {
+	if c.remote.purpose.carriesOrdinary() && slices.ContainsFunc(olds, func(old *link) bool { return old.c.carried.Load() }) {
 		p.checkPaths() // its dialer gave a connection up, and even the close was lost
 	}
 	for _, old := range olds {

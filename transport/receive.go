@@ -107,6 +107,9 @@ func (p *peer) receiveMessages(c *conn) error {
 			return err
 		}
 		t.counters.bytesReceived.Add(uint64(len(f.body) + frameHeader))
+		if f.kind != framePing && !c.carried.Load() {
+			c.carried.Store(true)
+		}
 		switch f.kind {
 		case frameMessages:
 			batch, err = p.deliverFrame(c.remote.purpose, f.body, batch)

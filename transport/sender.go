@@ -316,6 +316,8 @@ func (s *sender) readPongs() {
 		}
 		if number := binary.LittleEndian.Uint64(f.body); number&fenceBit != 0 {
 			s.out.peer.bulk.onFence(number)
+		} else if s.live.skipPong(now, number) {
+			s.out.wakeWriter()
 		} else if rtt, ok := s.live.pong(now, number); ok {
 			s.out.peer.measured(rtt, s.conn, s.out.purpose)
 			s.out.wakeWriter() // it waits for another time now

@@ -63,6 +63,10 @@ type Timelines interface {
 	Timeline() (number uint32, settled bool)
 }
 
+// Connector is a raftgroup.Network that can connect before there is a message. KeepConnected must not block. Its
+// effect lasts for a minute.
+type Connector interface{ KeepConnected(id.Node) }
+
 // OldNodes is a catalog.Deferral that knows which nodes run the first release, which creates no deferred voter.
 type OldNodes interface{ CannotDefer(id.Node) bool }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
@@ -41,7 +42,7 @@ const (
 // voter that has the whole log. The estimates of latency.go take precedence over that rule.
 // Readers veto a move that costs them more than the writers gain, and cause one that is clearly faster for all callers
 // together. They do not count otherwise: readers who wait equally long everywhere would dilute the writers' gain.
-// The lead stays where an option or an operator has put it.
+// The lead stays where an option or an operator has put it: see followsPreference.
 type originTracker struct {
 	fresh   map[id.Node]uint64 // proposals since the last look
 	reads   map[id.Node]uint64 // rounds, since the last look with proposals
@@ -151,10 +152,11 @@ func (p *originTracker) tick(g *pass, b *Rebalancer) {
 		return
 	}
 	busiest, mostlyThere := p.observe(g.Centers, g.Centers[g.Config.Node])
-	if preferred, _ := g.preferred(); preferred != "" || g.ChosenByOperator {
+	voters := b.workingVoters(g)
+	if g.ChosenByOperator || g.followsPreference(voters) {
 		return
 	}
-	waits := p.estimate(g, b.workingVoters(g))
+	waits := p.estimate(g, voters)
 	callersGain, writersGain := p.callersGain.observe(waits.calls, g.Self, g.Now), p.writersGain.observe(waits.writes, g.Self, g.Now)
 	hasReason := callersGain || writersGain || mostlyThere
 	if !hasReason || !b.mayMoveLead(g) {
@@ -178,6 +180,14 @@ func (p *originTracker) tick(g *pass, b *Rebalancer) {
 	if mostlyThere && i >= 0 && !waits.writes.isSlower(candidates[i], g.Self) {
 		g.transferLead(candidates[i], "most proposals come from data center "+busiest)
 	}
+}
+
+// followsPreference reports whether a preferred data center decides where the leader is. One without a working voter
+// cannot lead, so the callers decide meanwhile. Of two sites, only an operator moves the leadership to the standby.
+func (g *pass) followsPreference(working []voterSite) bool {
+	preferred, _ := g.preferred()
+	isThere := func(v voterSite) bool { return placement.SameDataCenter(v.site, preferred) }
+	return preferred != "" && (g.Sites != nil || slices.ContainsFunc(working, isThere))
 }
 
 func (p *originTracker) estimate(g *pass, voters []voterSite) estimates {

@@ -32,7 +32,7 @@ func (a atlas) RoundTrip(from id.Node, dataCenter string) (time.Duration, bool) 
 type calls map[id.Replica]int
 
 // chosenSite returns the site to which replica 1 transfers the leadership, or its own.
-func chosenSite(sites string, near time.Duration, writes, reads calls) string {
+func chosenSite(sites string, near time.Duration, writes, reads calls, changes ...func(*View)) string {
 	members, centers := make(map[id.Replica]id.Node), make(map[id.Node]string)
 	v := View{Now: fixture.T0, Self: 1, Log: slog.New(slog.DiscardHandler), Centers: centers, Probes: atlas{centers: centers, near: near}}
 	for i, site := range sites {
@@ -43,6 +43,9 @@ func chosenSite(sites string, near time.Duration, writes, reads calls) string {
 	}
 	v.Config = new(hostenv.WithDefaults(hostenv.Config{Node: members[1], Distant: func(id.Node) bool { return true }}))
 	v.State = grouplog.NewState(id.Group{}, members, grouplog.Options{}.WithDefaults())
+	for _, change := range changes {
+		change(&v)
+	}
 	b := new(Rebalancer)
 	for range 2 * originLooks {
 		v.Now = v.Now.Add(time.Second)

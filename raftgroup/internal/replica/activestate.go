@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/appendflow"
 	"github.com/copycat-replication/copycat/raftgroup/internal/cadence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/raftgroup/internal/history"
@@ -38,6 +39,9 @@ type activeState struct {
 	preVotedAt      time.Time // when this replica last sent a pre-vote request
 	tieWonFor       uint64    // the term for which it has ignored a crossed pre-vote
 	reelection      reelection
+	idleSince       time.Time     // since when nothing is in flight here; zero: something is, or the replica is quiesced
+	optionsRaise    *optionsRaise // nil until the options need a feature level
+	logEnds         appendflow.LogEnds
 	operatorsTerm   uint64 // the term that an operator's transfer has made this replica campaign for
 	campaignTicks   uint8  // ticks for which this replica, of a group just born, asks to lead
 	awaitsTurn      bool   // in this step: see turns.go

@@ -63,7 +63,7 @@ func (w *appender) append(g *Replica, m *raftpb.Message) {
 		hs := &raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit} // the numbers are shared: nobody changes a message
 		mustWrite = mustWrite || hs.GetTerm() != g.hardState.GetTerm() || hs.GetVote() != g.hardState.GetVote()
 		g.hardState, w.hardDirty = hs, true
-		g.quietness.idleSince = time.Time{} // a whole commit may fit between two ticks
+		g.idleSince = time.Time{} // a whole commit may fit between two ticks
 	}
 	if n := len(m.GetEntries()); n > 0 {
 		g.lastIndex = m.GetEntries()[n-1].GetIndex()

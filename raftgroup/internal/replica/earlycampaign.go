@@ -16,7 +16,7 @@ import (
 // election time-out then. The host asks for a node whose connection broke; if
 // the answer is that nobody listens there, followers forget that leader, which
 // lets them grant votes (raft's ForgetLeader is made for such a detector), and
-// ask for the lead one after the other. They do the same when the leader's node goes
+// ask for the lead one after the other, skipping those that seem down. They do the same when the leader's node goes
 // silent (liveness.Silence), if it is distant or the group saves heartbeats.
 //
 // That is no more than to ask sooner. Whether a vote is granted, and what an
@@ -154,10 +154,14 @@ func (c *earlyCampaign) suspectLeader(g *Replica) {
 	// The neighbours of a distant, silent leader are probably cut off with it, or else do not suspect it.
 	skipNeighbours := !refuses && g.host.Silence.IsDistant(node)
 	for _, v := range voters {
-		skipped := skipNeighbours && g.host.SameDataCenter(node, g.state.Members[id.Replica(v)])
-		if v < uint64(g.self) && v != uint64(c.leader) && !skipped {
+		voter := g.state.Members[id.Replica(v)]
+		skipped := skipNeighbours && g.host.SameDataCenter(node, voter)
+		if v >= uint64(g.self) || v == uint64(c.leader) || skipped {
+			continue
+		}
+		g.tellReplica(id.Replica(v), encodeQuiet(grouppb.Quiet_WAKE, 0, 0)) // a quiesced voter would miss its turn
+		if !g.host.seemsDown(voter) {
 			rank++
-			g.tellReplica(id.Replica(v), encodeQuiet(grouppb.Quiet_WAKE, 0, 0)) // a quiesced voter would miss its turn
 		}
 	}
 	c.start, c.end = g.now.Add(time.Duration(rank)*wait), g.now.Add(g.election())
@@ -172,6 +176,12 @@ func (c *earlyCampaign) suspectLeader(g *Replica) {
 		g.onMessage(m, id.Node{})
 	}
 	c.campaignEarly(g)
+}
+
+// seemsDown reports whether a node is lost or suspected, so that nobody should wait for its turn to campaign.
+// If it runs after all, two pre-votes may cross: see winsTie.
+func (h *Runtime) seemsDown(node id.Node) bool {
+	return !isLive(node, h.LiveNodes()) || h.Disconnections.Has(node) || h.Refusals.Refuses(node) || h.Silence.Suspects(node)
 }
 
 // alertVoters has an active learner whose leader is silent tell the voters that the group is in use. They may have

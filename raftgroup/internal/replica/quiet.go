@@ -41,11 +41,10 @@ const offerTimeout = 2 * time.Second
 // nodes return or a grace period ends. Rest never changes what raft may decide: a replica that does not
 // tick is to raft one whose clock is slow.
 type quietness struct {
-	quiet     bool
-	deferred  deferredWork // after an early quiescence
-	idleSince time.Time    // since when nothing is under way here; zero: something is
-	offer     *quietOffer
-	calledAt  time.Time // when a learner last called the others
+	quiet    bool
+	deferred deferredWork // after an early quiescence
+	offer    *quietOffer
+	calledAt time.Time // when a learner last called the others
 }
 
 // quietOffer is the leader's, until all members have agreed.
@@ -178,13 +177,13 @@ func (q *quietness) tickQuiet(g *Replica) {
 		q.callOthers(g)
 	}
 	if !g.isIdle() {
-		q.idleSince, q.offer = time.Time{}, nil
+		g.idleSince, q.offer = time.Time{}, nil
 		return
 	}
-	if q.idleSince.IsZero() {
-		q.idleSince = g.now
+	if g.idleSince.IsZero() {
+		g.idleSince = g.now
 	}
-	if g.now.Sub(q.idleSince) >= recordCommitAfter {
+	if g.now.Sub(g.idleSince) >= recordCommitAfter {
 		g.disk.recordCommit(g)
 	}
 	if after < 0 || !g.isLeader() {
@@ -193,7 +192,7 @@ func (q *quietness) tickQuiet(g *Replica) {
 	}
 	pace := &g.leader.pace
 	pace.observe(g.lastIndex, g.now)
-	early := g.now.Sub(q.idleSince) < after
+	early := g.now.Sub(g.idleSince) < after
 	if early && !g.mayQuiesceEarly() {
 		q.offer = nil
 		return
@@ -217,7 +216,7 @@ func (q *quietness) tickQuiet(g *Replica) {
 	if !ok {
 		pace.awaitNextWrite()
 		if !early {
-			q.idleSince = g.now // look again after the same while
+			g.idleSince = g.now // look again after the same while
 		}
 		return
 	}
@@ -276,7 +275,7 @@ func (q *quietness) fallQuiet(g *Replica, early bool) {
 	if g.isLeader() {
 		by.Sessions = slices.DeleteFunc(subscriberNodes(g.state), func(n id.Node) bool { _, member := g.state.ReplicaOn(n); return member })
 	}
-	q.offer, q.idleSince = nil, time.Time{}
+	q.offer, g.idleSince = nil, time.Time{}
 	if q.quiet || !g.host.Watch.Add(g, relies, offer.down, by) {
 		return
 	}
@@ -321,7 +320,7 @@ func (q *quietness) wakeUp(g *Replica, suspect id.Node) {
 		return
 	}
 	if q.quiet {
-		q.quiet, q.idleSince, g.statusDirty = false, time.Time{}, true
+		q.quiet, g.idleSince, g.statusDirty = false, time.Time{}, true
 		q.deferred = deferredNothing
 		g.log.Debug("awake", "suspect", suspect.String())
 		if d := g.host.Watch.Wake(g); suspect.IsZero() {

@@ -205,8 +205,8 @@ func (r Read) serve(g *Replica, answer func(subscription.ReadPoint, error)) {
 	reply, q, log := withLogTime(g, answer), r.Question, g.logView()
 	theirs := history.DecodePosition(q.History)
 	g.noteRead(id.Replica(q.Replica))
-	if q.Forwarded && !g.quietness.idleSince.IsZero() {
-		g.quietness.idleSince = g.now // like a learner's own request, it keeps the group active, which fails over sooner
+	if q.Forwarded && !g.idleSince.IsZero() {
+		g.idleSince = g.now // like a learner's own request, it keeps the group active, which fails over sooner
 	}
 	switch ahead := log.Leads && !g.health.HasFailed() && log.Lacks(theirs); { // the caller has committed what this leader lacks
 	case ahead && q.Term > log.Term:

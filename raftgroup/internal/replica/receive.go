@@ -177,6 +177,10 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		if g.earlyCampaign.winsTie(g, m) {
 			return
 		}
+	case raftpb.MsgVoteResp:
+		if st := g.rn.BasicStatus(); st.RaftState == raft.StateCandidate && st.GetTerm() == m.GetTerm() {
+			g.logEnds.OnVote(m)
+		}
 	case raftpb.MsgPreVoteResp:
 		if m.GetReject() {
 			g.tellMembership(id.Replica(m.GetFrom()))

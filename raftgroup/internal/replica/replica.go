@@ -85,8 +85,6 @@ type Replica struct {
 	timing     *timing // nil until the group or a subscription needs a feature level
 	succession *succession
 
-	optionsRaise *optionsRaise // nil until the options need a feature level
-
 	*activeState // nil between two steps of a replica that rests, most of the time
 	*leaderState // the same, of one that does not lead
 

@@ -30,7 +30,7 @@ func (g *Replica) send(m *raftpb.Message) {
 			return
 		}
 	case raftpb.MsgApp:
-		if g.hints.IsRedundant(m) {
+		if g.skipsProbe(m) || g.hints.IsRedundant(m) {
 			return
 		}
 		g.leader.shortenProbe(g, m)
@@ -45,6 +45,8 @@ func (g *Replica) send(m *raftpb.Message) {
 			return
 		}
 		g.preVotedAt = g.now
+	case raftpb.MsgVoteResp:
+		appendflow.TellLogEnd(m, g.lastIndex)
 	case raftpb.MsgTimeoutNow:
 		if g.leader.transferIsOperators {
 			m.Context = []byte(operatorsTransfer)
@@ -94,6 +96,20 @@ func (g *Replica) send(m *raftpb.Message) {
 			g.sessions.onQueueFull(m, &g.ending)
 		}
 	}
+}
+
+// skipsProbe reports whether a new leader's first append is withheld, because the voter's vote has shown that it
+// would be rejected. Raft then makes another, with all that the voter lacks.
+func (g *Replica) skipsProbe(m *raftpb.Message) bool {
+	rejection := g.logEnds.Rejection(m)
+	if rejection == nil {
+		return false
+	}
+	if err := g.stepRationed(rejection); err != nil {
+		g.log.Debug("a voter is probed from the end of the log", "voter", m.GetTo(), "error", err)
+		return false
+	}
+	return true
 }
 
 // shortenProbe takes entries out of an append if it is a large probe.

@@ -166,7 +166,7 @@ func (g *Replica) WhyAwake() string {
 	down := g.leader.downNodes(g)
 	_, settled := g.leader.canRest(g, nodes, down)
 	return fmt.Sprintf("leads, calm since %s, caught up %t, heard %t, settled %t; sessions missing %d, change pending %t, offered %t; decides: place %d, transfer %d, change %d, open %t, better %t, surplus %d; waits: %s",
-		g.quietness.idleSince, down.allCaughtUp(g.rn, g.state.Members, g.lastIndex), down.allHeard(g.rn, g.state.Members, g.self), settled, len(g.leader.missingSessions), g.leader.changePending(g.now), g.quietness.offer != nil,
+		g.idleSince, down.allCaughtUp(g.rn, g.state.Members, g.lastIndex), down.allHeard(g.rn, g.state.Members, g.self), settled, len(g.leader.missingSessions), g.leader.changePending(g.now), g.quietness.offer != nil,
 		len(d.Place), d.Transfer, len(d.Change), d.Pending, d.Better, len(d.Surplus), d.Waits)
 }
 

@@ -1,0 +1,116 @@
+package transport
+
+import (
+	"testing"
+	"time"
+)
+
+// meshOneWay is the latency between two nodes of a mesh.
+const meshOneWay = 25 * time.Millisecond
+
+// keepConnected has nodes 1 and 2 ask for spares to one another every five seconds.
+func (m *mesh) keepConnected(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(5 * time.Second) {
+		m.nodes[1].KeepConnected(nodeID(2))
+		m.nodes[2].KeepConnected(nodeID(1))
+	}
+}
+
+// delivery returns how long a message from node 1 takes to reach node 2.
+func (m *mesh) delivery(urgent bool) time.Duration {
+	m.Helper()
+	began := time.Now()
+	if err := m.nodes[1].Send(nodeID(2), Message{Group: groupID(1), Payload: []byte("vote"), Urgent: urgent}); err != nil {
+		m.Fatal(err)
+	}
+	await(m, m.handlers[2].messages, "the message")
+	return time.Since(began)
+}
+
+func (m *mesh) expectNoHandshake(when string) {
+	m.Helper()
+	if urgent, ordinary := m.delivery(true), m.delivery(false); max(urgent, ordinary) > meshOneWay {
+		m.Errorf("%s, an urgent message took %v, and an ordinary one %v", when, urgent, ordinary)
+	}
+}
+
+func TestSpareSavesTheHandshake(t *testing.T) {
+	inMesh(t, 2, nil, func(m *mesh) {
+		m.keepConnected(10 * time.Second)
+		before := m.mem.Sent()
+		m.keepConnected(5 * time.Minute)
+		if perSecond := (m.mem.Sent() - before) / 300; perSecond > 15 {
+			m.Errorf("four spares cost %d bytes a second", perSecond)
+		}
+		m.expectNoHandshake("after five idle minutes")
+		m.keepConnected(3 * time.Minute)
+		m.expectNoHandshake("after the used connections have been closed as idle")
+		time.Sleep(4 * time.Minute)
+		if conns, _ := m.mem.Open(); conns > 0 {
+			m.Errorf("%d connections stay although nobody asks for them", conns)
+		}
+	})
+}
+
+// A relay could be the leader whose loss the spares are for. And after the cut, nothing may delay the first message.
+func TestSpareOnACutLinkHasNoEffect(t *testing.T) {
+	for name, cutAfter := range map[string]time.Duration{"while it stands": 10 * time.Second, "in its handshake": 3 * meshOneWay} {
+		t.Run(name, func(t *testing.T) {
+			inMesh(t, 3, nil, func(m *mesh) {
+				m.nodes[1].KeepConnected(nodeID(2))
+				time.Sleep(cutAfter)
+				m.mem.Partition("host1", "host2")
+				for range 20 {
+					m.keepConnected(5 * time.Second)
+					m.wantRoute(0)
+				}
+				if len(m.handlers[1].events)+len(m.handlers[3].events) > 0 {
+					m.Errorf("node 1 has reported %d events, and node 3 %d", len(m.handlers[1].events), len(m.handlers[3].events))
+				}
+				m.nodes[1].KeepConnected(nodeID(2)) // this dial is in flight when the message comes
+				time.Sleep(time.Second)
+				m.mem.Heal("host1", "host2")
+				if took := m.delivery(true); took > 10*meshOneWay {
+					m.Errorf("the first message after the cut took %v", took)
+				}
+				time.Sleep(10 * time.Second)
+				if took := m.delivery(true); took > meshOneWay {
+					m.Errorf("the next one took %v", took)
+				}
+			})
+		})
+	}
+}
+
+// TCP would deliver the next message only with its next retransmission of the ping.
+func TestSpareWithALatePingIsClosed(t *testing.T) {
+	inMesh(t, 2, nil, func(m *mesh) {
+		m.keepConnected(10 * time.Second)
+		m.mem.Stall()
+		m.keepConnected(35 * time.Second)
+		m.expectNoHandshake("after a stall")
+	})
+}
+
+func TestBrokenSpareIsNotUsed(t *testing.T) {
+	inMesh(t, 2, nil, func(m *mesh) {
+		m.keepConnected(10 * time.Second)
+		m.mem.Reset("host1", "host2")
+		time.Sleep(time.Second)
+		m.delivery(true)
+	})
+}
+
+// Such a sample would lengthen the election timeouts for as long as the connection is idle.
+func TestSpareTakenDuringAStallMeasuresTheLinkAfterIt(t *testing.T) {
+	inMesh(t, 2, nil, func(m *mesh) {
+		m.keepConnected(10 * time.Second)
+		m.mem.SetLatency("host1", "host2", 400*time.Millisecond)
+		time.AfterFunc(100*time.Millisecond, func() { m.mem.SetLatency("host1", "host2", meshOneWay) })
+		m.delivery(true)
+		time.Sleep(5 * time.Second)
+		if rtt, known := m.nodes[1].RTT(nodeID(2)); !known || rtt != 2*meshOneWay {
+			m.Errorf("the round trip is %v, known: %t", rtt, known)
+		}
+	})
+}
