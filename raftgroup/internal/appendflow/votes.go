@@ -8,7 +8,8 @@ import (
 
 // A new leader probes each follower at the end of its own log. A follower that lacks the last entries rejects that,
 // and the first commit waits a round trip longer. So a vote says where the voter's log ends, in RejectHint, which Raft
-// and older builds ignore in a vote. The leader then acts as if the rejection had already come.
+// and older builds ignore in a vote. The leader withholds Raft's first probe, proposes its own pending changes, and
+// then has Raft make another probe, which carries all that the voter lacks.
 //
 // That only chooses the probe. It never counts as an acknowledgement, so a wrong number costs a round trip at most.
 
@@ -23,6 +24,7 @@ func TellLogEnd(vote *raftpb.Message, lastIndex uint64) {
 type LogEnds struct {
 	term    uint64
 	byVoter map[uint64]uint64
+	prompts []*raftpb.Message
 }
 
 // OnVote takes a vote that a candidate has received in its present term. A vote that arrives after the election
@@ -36,19 +38,28 @@ func (e *LogEnds) OnVote(vote *raftpb.Message) {
 	}
 }
 
-// Rejection returns the answer that a leader's first append to a voter is certain to get, or nil. The leader gives
-// it to Raft instead of sending that append.
-func (e *LogEnds) Rejection(probe *raftpb.Message) *raftpb.Message {
+// Withhold reports whether an append is the first to a voter whose log's end is known. The leader must then not send it.
+func (e *LogEnds) Withhold(probe *raftpb.Message) bool {
 	end, known := e.byVoter[probe.GetTo()]
 	if !known {
-		return nil
+		return false
 	}
 	delete(e.byVoter, probe.GetTo())
-	if probe.GetTerm() != e.term || end >= probe.GetIndex() {
-		return nil
+	if probe.GetTerm() != e.term {
+		return false
 	}
-	return &raftpb.Message{
-		Type: raftpb.MsgAppResp.Enum(), From: probe.To, To: probe.From, Term: probe.Term,
-		Index: probe.Index, Reject: new(true), RejectHint: new(end),
+	// A heartbeat response without a context confirms no read, and makes Raft repeat the probe at the same index.
+	prompt := &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: probe.To, To: probe.From, Term: probe.Term}
+	if end < probe.GetIndex() {
+		prompt.Type, prompt.Index, prompt.Reject, prompt.RejectHint = raftpb.MsgAppResp.Enum(), probe.Index, new(true), new(end)
 	}
+	e.prompts = append(e.prompts, prompt)
+	return true
+}
+
+// TakePrompts returns the answers that make Raft replace the withheld probes.
+func (e *LogEnds) TakePrompts() []*raftpb.Message {
+	prompts := e.prompts
+	e.prompts = nil
+	return prompts
 }

@@ -1,6 +1,9 @@
 package replica
 
 import (
+	"bytes"
+	"cmp"
+	"slices"
 	"testing"
 	"time"
 
@@ -33,6 +36,25 @@ func TestFirstAppendCarriesWhatAVoterLacks(t *testing.T) {
 	}
 	s.elect(2, 3)
 	s.expect(3, "first a b")
+}
+
+// Otherwise the change would wait until the probe is answered.
+func TestFirstAppendCarriesTheNewLeadersChanges(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, layout{sites: "abc"})
+	s.isolate(1)
+	s.write(2, "pending")
+	var first *raftpb.Message
+	s.onSend = func(p *parcel) error {
+		if p.raft.GetType() == raftpb.MsgApp && p.to == 3 {
+			first = cmp.Or(first, p.raft)
+		}
+		return nil
+	}
+	s.elect(2, 3)
+	if !slices.ContainsFunc(first.GetEntries(), func(e *raftpb.Entry) bool { return bytes.Contains(e.GetData(), []byte("pending")) }) {
+		t.Errorf("the first append is %v", first)
+	}
 }
 
 // The vote's number only chooses the probe. If it counted as an acknowledgement, the leader could commit alone.

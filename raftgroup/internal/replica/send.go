@@ -30,7 +30,7 @@ func (g *Replica) send(m *raftpb.Message) {
 			return
 		}
 	case raftpb.MsgApp:
-		if g.skipsProbe(m) || g.hints.IsRedundant(m) {
+		if g.logEnds.Withhold(m) || g.hints.IsRedundant(m) {
 			return
 		}
 		g.leader.shortenProbe(g, m)
@@ -98,18 +98,13 @@ func (g *Replica) send(m *raftpb.Message) {
 	}
 }
 
-// skipsProbe reports whether a new leader's first append is withheld, because the voter's vote has shown that it
-// would be rejected. Raft then makes another, with all that the voter lacks.
-func (g *Replica) skipsProbe(m *raftpb.Message) bool {
-	rejection := g.logEnds.Rejection(m)
-	if rejection == nil {
-		return false
+// replaceFirstProbes has Raft make the probes that a new leader has withheld: see appendflow.LogEnds.
+func (g *Replica) replaceFirstProbes() {
+	for _, prompt := range g.logEnds.TakePrompts() {
+		if err := g.stepRationed(prompt); err != nil {
+			g.log.Debug("a voter is probed with the next heartbeat", "voter", prompt.GetFrom(), "error", err)
+		}
 	}
-	if err := g.stepRationed(rejection); err != nil {
-		g.log.Debug("a voter is probed from the end of the log", "voter", m.GetTo(), "error", err)
-		return false
-	}
-	return true
 }
 
 // shortenProbe takes entries out of an append if it is a large probe.

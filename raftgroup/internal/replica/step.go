@@ -188,6 +188,7 @@ func (g *Replica) drainReady() {
 		g.disk.submitAppends(g)
 		if !g.health.HasFailed() {
 			g.sessions.propose(g)
+			g.replaceFirstProbes()
 		}
 	}
 }
