@@ -75,12 +75,15 @@ func (s *Service) Outdate(ctx context.Context, stopped []datadir.Peer) error {
 func (s *Service) outdate(stopped []datadir.Peer) error {
 	theirs := parse(stopped)
 	s.update(theirs)
-	return s.Roster.change(func(all records) {
-		for node, p := range theirs {
-			if own, recorded := all[node]; recorded && own.Incarnation == p.Incarnation {
-				own.Outdated = true
-				all[node] = own
-			}
+	return s.Roster.change(func(all records) { all.outdate(theirs) })
+}
+
+// outdate marks the stopped nodes, except those that have started again since.
+func (all records) outdate(stopped records) {
+	for node, p := range stopped {
+		if own, recorded := all[node]; recorded && own.Incarnation == p.Incarnation {
+			own.Outdated = true
+			all[node] = own
 		}
-	})
+	}
 }
