@@ -36,7 +36,7 @@ func eachNodeExit(t *testing.T, test func(t *testing.T, c *virtual.Cluster, exit
 			trio(t, func(t *testing.T, c *virtual.Cluster) {
 				c.SetLatency(0, 1, 20*time.Millisecond)
 				c.SetLatency(1, 2, 20*time.Millisecond)
-				test(t, c, func() { time.Sleep(3 * time.Second); exit(t, c.Node(1)) })
+				test(t, c, func() { time.Sleep(exitAfter); exit(t, c.Node(1)) })
 			})
 		})
 	}
@@ -48,10 +48,13 @@ func start(call func() error) (wait func() error) {
 	return func() error { return <-result }
 }
 
-// windDown is a handler that needs a second to stop.
+// exitAfter is how long a test's exit function lets the loops run first.
+const exitAfter = 3 * time.Second
+
+// windDown is a handler that needs half a second to stop.
 func windDown(ctx context.Context) {
 	<-ctx.Done()
-	time.Sleep(time.Second)
+	time.Sleep(time.Second / 2)
 }
 
 func expectClosed(t *testing.T, err error) {
@@ -72,11 +75,12 @@ func TestNodeExitSettlesJobs(t *testing.T) {
 		q := openQueue(t, c.Node(1))
 		result := start(func() error {
 			return q.Consume(ctx, 4, func(ctx context.Context, d job) error {
-				if d.Value != "" {
+				switch d.Value {
+				case "finishes":
+					time.Sleep(exitAfter)
+				case "interrupted":
 					windDown(ctx)
-				}
-				if d.Value == "interrupted" {
-					return ctx.Err()
+					return nil
 				}
 				finished.Add(1)
 				return nil
@@ -98,7 +102,7 @@ func TestNodeExitStoresTheOffsetBeforeTheTermEnds(t *testing.T) {
 		rig.Must(seen.Append(ctx, 1, 2))(t)
 		result := start(func() error {
 			return e.Run(ctx, 1, func(ctx context.Context, _ term) error {
-				return l.Consume(ctx, "c", func(ctx context.Context, _ eventlog.Event[int]) error { windDown(ctx); return nil })
+				return l.Consume(ctx, "c", func(context.Context, eventlog.Event[int]) error { time.Sleep(time.Second + exitAfter); return nil })
 			})
 		})
 		time.Sleep(time.Second)
@@ -207,7 +211,7 @@ func TestShutdownEndsAKeepersContextBeforeItsLoops(t *testing.T) {
 			return true, nil
 		}))(t)
 		time.Sleep(time.Second)
-		c.Within(time.Second, "Shutdown", func() { c.Shutdown(0) })
+		c.Within(2*time.Second, "Shutdown", func() { c.Shutdown(0) }) // the handlers use their uncancelled second
 		for _, result := range results {
 			rig.Is(t, result(), context.Canceled)
 		}
@@ -255,7 +259,6 @@ func TestShutdownDoesNotWaitForLoopsWithoutQuorum(t *testing.T) {
 	}
 }
 
-// The handler's result decides: nil acknowledges the job, and an error releases it.
 func TestShutdownSettlesJobsAcrossAnElection(t *testing.T) {
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		ctx := t.Context()
@@ -273,9 +276,11 @@ func TestShutdownSettlesJobsAcrossAnElection(t *testing.T) {
 		worker, observer := (leader+1)%3, (leader+2)%3
 		result := start(func() error {
 			return queues[worker].Consume(ctx, 2, func(ctx context.Context, d job) error {
-				if <-ctx.Done(); d.Value == "interrupted" {
+				if d.Value == "interrupted" {
+					<-ctx.Done()
 					return ctx.Err()
 				}
+				time.Sleep(1100 * time.Millisecond) // until Shutdown has begun
 				return nil
 			})
 		})

@@ -14,6 +14,9 @@ import (
 // caller of Shutdown. The commits that follow a handler are promised work, which has its own limit.
 const loopLimit = 2 * time.Second
 
+// drainLimit is the first part of loopLimit, in which running handlers can finish without being cancelled.
+const drainLimit = time.Second
+
 // ErrExiting is the cause with which Shutdown and Leave cancel a loop. It matches ErrClosed.
 var ErrExiting = fmt.Errorf("%w: the node shuts down or leaves", raftgroup.ErrClosed)
 
@@ -24,6 +27,9 @@ type Loop struct {
 		Promiser
 	}
 	Structure id.Structure
+	// IsIntake marks the loop that takes a consumer's work. It is cancelled first. The other loops are cancelled when
+	// all such loops are done, or after drainLimit. So a handler also keeps the term or lease under which it runs.
+	IsIntake bool
 }
 
 // AddLoop returns a child of ctx that Shutdown and Leave cancel as their first step, while sessions and servers still
@@ -65,16 +71,29 @@ func (n *Node) finishWork(ctx context.Context) {
 func (n *Node) endLoops(ctx context.Context, probe *quorumProbe) map[Promiser]id.Structure {
 	tasks, structures := n.loops.begin(), map[Promiser]id.Structure{}
 	defer n.loops.abandon()
+	var intakes []*farewell
 	for _, task := range tasks {
-		task.cancel()
 		structures[task.loop.Subscription] = task.loop.Structure
+		if task.loop.IsIntake {
+			intakes = append(intakes, task)
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, loopLimit)
 	defer cancel()
-	for _, task := range tasks {
+	draining, stop := context.WithTimeout(ctx, drainLimit)
+	defer stop()
+	cancelAndWait(draining, probe, intakes)
+	cancelAndWait(ctx, probe, tasks)
+	return structures
+}
+
+func cancelAndWait(ctx context.Context, probe *quorumProbe, loops []*farewell) {
+	for _, task := range loops {
+		task.cancel()
+	}
+	for _, task := range loops {
 		probe.wait(ctx, task.loop.Structure, task.done)
 	}
-	return structures
 }
 
 // EndKeeperContext is keeper.FollowNode, for a loop that must not return at Shutdown while such a context is live.

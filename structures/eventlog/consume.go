@@ -21,11 +21,11 @@ import (
 // Consume stores the offset before it returns, also if the handler panics. Without a quorum it waits three seconds
 // for that. Storing then continues in the background, and the error also matches structures.ErrOutcomeUnknown.
 //
-// The node's Shutdown and Leave stop Consume as the end of ctx does, but wait only two seconds for the handler.
-// The error then matches structures.ErrClosed, or ctx's if that has ended too.
+// A handler that gives up because ctx has ended must return an error, such as its context's.
 //
-// A handler that is interrupted must return an error, such as its context's. A nil result moves the offset past
-// the event even after a cancellation, Shutdown or Leave.
+// The node's Shutdown and Leave also stop Consume. A running handler gets one second to finish, and is then cancelled
+// and gets one more second to return. Consume's error matches structures.ErrClosed, or ctx's if that has ended too.
+// When the node or Consume itself has cancelled the handler, its event is delivered again whatever the handler returns.
 //
 // Consumers of one name do not exclude each other. To run one at a time, use a lock or an election.
 func (l *Log[T]) Consume(ctx context.Context, name string, handle func(context.Context, Event[T]) error) error {
@@ -39,24 +39,24 @@ func (l *Log[T]) Consume(ctx context.Context, name string, handle func(context.C
 		return l.handle.Wrap("consume", err)
 	}
 	op := fmt.Sprintf("consume as %q", name)
-	return l.handle.Loop(ctx, op, func(ctx context.Context) error { return l.handle.Wrap(op, l.consume(ctx, name, handle)) })
+	return l.handle.Consume(ctx, op, func(c *base.Consumer) error { return l.handle.Wrap(op, l.consume(c, name, handle)) })
 }
 
-func (l *Log[T]) consume(ctx context.Context, name string, handle func(context.Context, Event[T]) error) (err error) {
-	if err := l.handle.RequireFor(ctx, base.V3, "Log.Consume"); err != nil {
+func (l *Log[T]) consume(c *base.Consumer, name string, handle func(context.Context, Event[T]) error) (err error) {
+	if err := l.handle.RequireFor(c.Intake, base.V3, "Log.Consume"); err != nil {
 		return err
 	}
 	var from consumer
 	var oldest uint64
-	err = l.handle.Read(ctx, nil, func() {
+	err = l.handle.Read(c.Intake, nil, func() {
 		from, _ = l.machine.consumers.Get(consumer{name: name})
 		oldest = l.machine.oldest()
 	})
 	if err != nil {
 		return err
 	}
-	work, p := startProgress(ctx, l.handle, name, from.offset)
-	defer func() { err = base.WithCause(base.WithCause(err, base.LoopErr(ctx)), p.finish(ctx)) }()
+	p := startProgress(c, l.handle, name, from.offset)
+	defer func() { err = base.WithCause(base.WithCause(err, c.Err()), p.finish(c.Handlers)) }()
 	if from.offset == Oldest {
 		// Store the start even if no event arrives, so that the next call notices what retention has dropped.
 		// The scan still resolves Oldest itself, because a full log may drop this offset at any moment.
@@ -64,25 +64,29 @@ func (l *Log[T]) consume(ctx context.Context, name string, handle func(context.C
 	}
 
 	var failed error
-	ended := l.scan(work, from.offset, []copycat.ReadLevel{copycat.LocalRead}, true, func(r record) bool {
+	ended := l.scan(c.Intake, from.offset, []copycat.ReadLevel{copycat.LocalRead}, true, func(r record) bool {
+		if c.IsStopping() {
+			return false
+		}
 		p.advance(r.offset) // a new consumer must notice if retention drops this event before it has succeeded
 		value, err := l.values.Decode(r.value)
 		if err == nil {
-			err = handle(work, Event[T]{r.offset, r.time(), value})
+			err = handle(c.Handlers, Event[T]{r.offset, r.time(), value})
 		}
 		if err != nil {
 			failed = fmt.Errorf("offset %d: %w", r.offset, err)
+			return false
+		}
+		if c.IsInterrupted() {
 			return false
 		}
 		p.advance(r.offset + 1)
 		return true
 	})
 	err = base.WithCause(failed, ended)
-	if interrupted := work.Err() != nil && (ctx.Err() == nil || base.Exiting(ctx)); !interrupted {
-		return err
+	cause := c.Cause()
+	if cause != nil && errors.Is(err, context.Canceled) { // the caller has cancelled nothing
+		return cause
 	}
-	if errors.Is(err, context.Canceled) { // the caller has cancelled nothing
-		return context.Cause(work)
-	}
-	return base.WithCause(err, context.Cause(work))
+	return base.WithCause(err, cause)
 }

@@ -32,13 +32,11 @@ type progress struct {
 	err   error         // why no offset can be stored any more; owned by run
 }
 
-// startProgress returns a child of ctx that also ends when the offset can no longer be stored, with the cause.
-// The caller must call finish.
-func startProgress(ctx context.Context, h *base.Handle[result], name string, stored uint64) (context.Context, *progress) {
-	p := &progress{handle: h, name: name, due: make(chan func(), 1), done: make(chan struct{})}
+// startProgress aborts the consumer when the offset can no longer be stored. The caller must call finish.
+func startProgress(c *base.Consumer, h *base.Handle[result], name string, stored uint64) *progress {
+	p := &progress{handle: h, name: name, abort: c.Abort, due: make(chan func(), 1), done: make(chan struct{})}
 	p.next.Store(stored)
 	p.stored.Store(stored)
-	ctx, p.abort = context.WithCancelCause(ctx)
 	var running context.Context
 	running, p.hurry = context.WithCancel(context.Background())
 	go p.run(running)
@@ -46,10 +44,10 @@ func startProgress(ctx context.Context, h *base.Handle[result], name string, sto
 		select {
 		case <-h.Done():
 			p.abort(h.Err())
-		case <-ctx.Done():
+		case <-c.Handlers.Done():
 		}
 	}()
-	return ctx, p
+	return p
 }
 
 // advance records that all events before an offset have succeeded. Only one goroutine calls it, and then finish.

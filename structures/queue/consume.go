@@ -19,7 +19,10 @@ import (
 // takePause follows a take that has failed.
 const takePause = 100 * time.Millisecond
 
-var errHandlerAborted = errors.New("the handler did not return")
+var (
+	errHandlerAborted     = errors.New("the handler did not return")
+	errHandlerInterrupted = errors.New("the handler was interrupted")
+)
 
 // Consume takes items and calls handle for them, from 1 to structures.MaxLeases workers. A nil result acknowledges
 // the item. An error or a panic is a failed attempt, and goes to the node's logger, as do items that cannot be
@@ -31,13 +34,12 @@ var errHandlerAborted = errors.New("the handler did not return")
 // When ctx ends, Consume stops taking and waits for the handlers. It acknowledges the items of those that succeed,
 // releases the others without using an attempt, and returns an error that matches ctx's. Without a quorum it waits
 // three seconds for that, which then continues in the background. Consume also returns when the handle stops, and
-// under copycat.RequireQuorum when a take finds no quorum.
+// under copycat.RequireQuorum when a take finds no quorum. A handler that gives up because ctx has ended must return
+// an error, such as its context's.
 //
-// The node's Shutdown and Leave stop Consume as the end of ctx does, but wait only two seconds for the handlers.
-// The error then matches structures.ErrClosed, or ctx's if that has ended too.
-//
-// A handler that is interrupted must return an error, such as its context's. A nil result acknowledges the item
-// even after a cancellation, Shutdown or Leave.
+// The node's Shutdown and Leave also stop the taking. Running handlers get one second to finish, and are then cancelled
+// and get one more second to return. Consume's error matches structures.ErrClosed, or ctx's if that has ended too.
+// When the node or Consume itself has cancelled a handler, its item is released whatever the handler returns.
 func (q *Queue[T]) Consume(ctx context.Context, workers int, handle func(context.Context, *Delivery[T]) error) error {
 	if handle == nil {
 		return q.handle.Wrap("consume", fmt.Errorf("%w: nil function", structures.ErrInvalid))
@@ -46,42 +48,47 @@ func (q *Queue[T]) Consume(ctx context.Context, workers int, handle func(context
 		return q.handle.Wrap("consume", fmt.Errorf("%w: %d workers, must be 1 to %d", structures.ErrInvalid, workers, structures.MaxLeases))
 	}
 	overlap := 2*workers <= structures.MaxLeases // an acknowledgement and a take each count as a lease
-	return q.handle.Loop(ctx, "consume", func(ctx context.Context) error {
-		group, ctx := errgroup.WithContext(ctx)
+	return q.handle.Consume(ctx, "consume", func(c *base.Consumer) error {
+		var group errgroup.Group
 		for range workers {
-			group.Go(func() error { return q.work(ctx, handle, overlap) })
+			group.Go(func() error { return q.work(c, handle, overlap) })
 		}
-		return group.Wait()
+		if err := group.Wait(); err != nil {
+			return err
+		}
+		return q.handle.Wrap("consume", c.Intake.Err())
 	})
 }
 
-func (q *Queue[T]) work(ctx context.Context, handle func(context.Context, *Delivery[T]) error, overlap bool) error {
+// work runs one worker until the intake ends. After an error it has stopped the other workers.
+func (q *Queue[T]) work(c *base.Consumer, handle func(context.Context, *Delivery[T]) error, overlap bool) error {
 	var acking sync.WaitGroup
 	for {
-		d, err := q.Take(ctx)
+		d, err := q.Take(c.Intake)
 		acking.Wait()
 		switch {
 		case err == nil:
-			if failed := d.run(ctx, handle); failed != nil || !overlap {
-				q.settle(ctx, d, failed) // before the next take, so that a failed item keeps its place
+			if failed := d.run(c, handle); failed != nil || !overlap {
+				q.settle(c, d, failed) // before the next take, so that a failed item keeps its place
 				continue
 			}
-			acking.Go(func() { q.settle(ctx, d, nil) })
-			d.lease.AwaitProposed(ctx) // the take follows the acknowledgement in the log
-		case ctx.Err() != nil:
-			return q.handle.Wrap("consume", ctx.Err())
+			acking.Go(func() { q.settle(c, d, nil) })
+			d.lease.AwaitProposed(c.Intake) // the take follows the acknowledgement in the log
+		case c.Intake.Err() != nil:
+			return nil
 		case q.handle.Err() != nil, errors.Is(err, structures.ErrClosed), errors.Is(err, copycat.ErrNoQuorum):
+			c.Abort(err)
 			return err
 		default:
 			q.handle.Logger().Warn("cannot take an item", "error", err)
-			base.Pause(ctx, takePause)
+			base.Pause(c.Intake, takePause)
 		}
 	}
 }
 
 // settle ends a delivery as its handler's result says.
-func (q *Queue[T]) settle(ctx context.Context, d *Delivery[T], err error) {
-	stopping, end := ctx.Err() != nil, d.Ack
+func (q *Queue[T]) settle(c *base.Consumer, d *Delivery[T], err error) {
+	stopping, end := c.IsStopping(), d.Ack
 	if err != nil {
 		if end = d.Nack; stopping {
 			end = d.Release
@@ -90,7 +97,7 @@ func (q *Queue[T]) settle(ctx context.Context, d *Delivery[T], err error) {
 			q.handle.Logger().Warn("handler failed", "item", d.ID, "attempt", d.Attempt, "error", err)
 		}
 	}
-	ctx, cancel := lease.Settling(ctx)
+	ctx, cancel := lease.Settling(c.Handlers)
 	defer cancel()
 	lost := end(ctx)
 	if err == nil && lost != nil && !errors.Is(lost, structures.ErrOutcomeUnknown) && !errors.Is(lost, structures.ErrReleased) {
@@ -99,11 +106,11 @@ func (q *Queue[T]) settle(ctx context.Context, d *Delivery[T], err error) {
 }
 
 // run calls a handler in a goroutine of its own, so that neither a panic nor runtime.Goexit ends the worker.
-func (d *Delivery[T]) run(ctx context.Context, handle func(context.Context, *Delivery[T]) error) error {
-	if err := ctx.Err(); err != nil {
-		return err
+func (d *Delivery[T]) run(c *base.Consumer, handle func(context.Context, *Delivery[T]) error) error {
+	if c.IsStopping() {
+		return errHandlerInterrupted
 	}
-	ctx, cancel := d.lease.During(ctx)
+	ctx, cancel := d.lease.During(c.Handlers)
 	defer cancel()
 	result := make(chan error, 1)
 	go func() {
@@ -114,7 +121,9 @@ func (d *Delivery[T]) run(ctx context.Context, handle func(context.Context, *Del
 			}
 			result <- err
 		}()
-		err = handle(ctx, d)
+		if err = handle(ctx, d); err == nil && c.IsInterrupted() {
+			err = errHandlerInterrupted
+		}
 	}()
 	return <-result
 }

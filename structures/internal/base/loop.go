@@ -12,8 +12,13 @@ import (
 
 // UntilExit is node.AddLoop on the handle's node. The caller must call done exactly once.
 func (h *handle) UntilExit(ctx context.Context) (_ context.Context, done func()) {
+	return h.addLoop(ctx, node.Loop{})
+}
+
+func (h *handle) addLoop(ctx context.Context, loop node.Loop) (_ context.Context, done func()) {
 	if sub, ok := h.sub.(*copycat.Subscription); ok {
-		return node.AddLoop(ctx, node.Loop{Subscription: sub, Structure: *copycat.NamedID(h.name)})
+		loop.Subscription, loop.Structure = sub, *copycat.NamedID(h.name)
+		return node.AddLoop(ctx, loop)
 	}
 	return context.WithCancel(ctx)
 }
@@ -42,6 +47,11 @@ func (h *handle) Loop(ctx context.Context, op string, run func(context.Context) 
 		defer done() // also if a handler panics
 		return run(work)
 	}()
+	return h.awaitExit(ctx, work, op, err)
+}
+
+// awaitExit returns the result of a loop that has ended with err, after the wait that Loop describes.
+func (h *handle) awaitExit(ctx, work context.Context, op string, err error) error {
 	if err == nil || !Exiting(work) {
 		return err
 	}
