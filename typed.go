@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/copycat-replication/copycat/internal/node"
 )
 
 // ErrCodec means that a Codec could not encode or decode a value. It wraps the codec's error.
@@ -19,8 +21,9 @@ var ErrCodec = errors.New("codec failed")
 type TypedMachine[S, C, R any] struct {
 	// Apply makes one change, under the rules of StateMachine.Apply. c.First and c.Position are its own.
 	Apply func(state *S, change C, c Commit) R
-	// Initial returns the state of a new structure. The default is the zero value. With JSON, a map field that
-	// Initial makes is restored empty from a snapshot that is older than the field. A field tagged `json:"-"` is restored as zero.
+	// Initial returns the state of a new structure. The default is the zero value. With JSON, a snapshot that is
+	// older than a map field restores it with the entries that Initial gives it, which must be the same in every process.
+	// Such a map is restored empty if it is tagged omitempty or omitzero. A field tagged `json:"-"` is restored as zero.
 	Initial func() S
 	// StateCodec must keep all of the state. The default is DefaultCodec. A state that JSONCodec would
 	// not bring back exactly, such as one with an int in an `any` or with an unexported field that is not
@@ -55,6 +58,9 @@ func (m TypedMachine[S, C, R]) Subscribe(ctx context.Context, cc CopyCat, id *ID
 	sub, err := SubscribeWith(ctx, cc, id, machine, opts...)
 	if err != nil {
 		return nil, err
+	}
+	if sub != nil { // cc may be a mock
+		machine.newMaps.logTo(node.Logger(sub).With("structure", id.String()))
 	}
 	return &Typed[S, C, R]{sub, machine}, nil
 }

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"encoding/gob"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -86,6 +88,43 @@ func TestDeployAddsAndRemovesAField(t *testing.T) {
 		rig.Equal(t, stateOf(t, deploy(t, c, v1)).Balances["alice"], 610)
 		expectComplete(t, c.Node(0))
 		rig.Equal(t, len(stateOf(t, deploy(t, c, v2)).Notes), 0)
+	})
+}
+
+// lineCounter counts the lines of a log that contain a text.
+type lineCounter struct {
+	text  string
+	lines atomic.Int32
+}
+
+func (c *lineCounter) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte(c.text)) {
+		c.lines.Add(1)
+	}
+	return len(line), nil
+}
+
+func TestDeployAddsAMapWithDefaults(t *testing.T) {
+	type bank struct{ Balances, Limits map[string]int }
+	limited := copycat.TypedMachine[bank, paymentV1, int]{
+		Initial: func() bank { return bank{map[string]int{}, map[string]int{"payment": 1000}} },
+		Apply: func(b *bank, p paymentV1, _ copycat.Commit) int {
+			b.Balances[p.Account] += min(p.Amount, b.Limits["payment"])
+			return b.Balances[p.Account]
+		},
+	}
+	warnings := &lineCounter{text: "field=Limits"}
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		compact(t, deploy(t, c, v1), paymentV1{"alice", 10})
+		sub := deploy(t, c, limited)
+		rig.Equal(t, stateOf(t, sub), bank{map[string]int{"alice": 300}, map[string]int{"payment": 1000}})
+		rig.Equal(t, warnings.lines.Load(), 1)
+
+		compact(t, sub, paymentV1{})
+		rig.Equal(t, stateOf(t, deploy(t, c, limited)).Limits["payment"], 1000)
+		rig.Equal(t, warnings.lines.Load(), 1) // the new snapshot has the map
+	}, func(cfg *copycat.Config) {
+		cfg.SnapshotEntries, cfg.Logger = deploySnapshotEntries, slog.New(slog.NewTextHandler(warnings, nil))
 	})
 }
 

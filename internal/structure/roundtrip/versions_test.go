@@ -103,18 +103,65 @@ type (
 	}
 )
 
-func grownCodec() *StateCodec[grown] {
-	return NewStateCodec(grown{Plain: counts{"seed": 1}, Omitted: counts{}, Cache: counts{}, Part: part{7, counts{}}, Pointer: &part{7, counts{}}})
+// codecOf returns the codec of a program whose Initial always returns the same maps.
+func codecOf[S any](initial S) *StateCodec[S] {
+	return NewStateCodec(func() S { return initial }, func(string) {})
 }
 
-func TestNewMapsAreRestoredEmpty(t *testing.T) {
+func seeded() counts { return counts{"seed": 1} }
+
+func grownCodec() *StateCodec[grown] {
+	return codecOf(grown{Plain: seeded(), Omitted: seeded(), Cache: seeded(), Part: part{7, seeded()}, Pointer: &part{7, seeded()}})
+}
+
+func expectDecoded[S any](t *testing.T, codec *StateCodec[S], data string, want S) S {
+	t.Helper()
+	got, err := codec.Decode([]byte(data))
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Fatalf("%s is restored as %#v, %v", data, got, err)
+	}
+	return got
+}
+
+func TestNewMapGetsItsInitialEntriesUnlessItsTagCanOmitIt(t *testing.T) {
 	for data, want := range map[string]grown{
-		`{}`: {Plain: counts{}, Omitted: counts{}, Part: part{Inner: counts{}}},
+		`{}`:           {Plain: seeded(), Omitted: counts{}, Part: part{Inner: counts{}}},
+		`{"Plain":{}}`: {Plain: counts{}, Omitted: counts{}, Part: part{Inner: counts{}}},
 		`{"plain":null,"o":{"a":1},"Part":{"Inner":null},"Pointer":{}}`: {Omitted: counts{"a": 1}, Pointer: &part{Inner: counts{}}},
 	} {
-		if got, err := grownCodec().Decode([]byte(data)); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s is restored as %#v, %v", data, got, err)
-		}
+		expectDecoded(t, grownCodec(), data, want)
+	}
+}
+
+func TestNewMapInAStructThatItsTagCanOmit(t *testing.T) {
+	type limits struct{ Max counts }
+	type state struct {
+		Kept    limits `json:",omitempty"` // which has no effect on a struct
+		Omitted limits `json:",omitzero"`
+		Own     counts `json:",omitzero"`
+	}
+	codec := codecOf(state{limits{seeded()}, limits{seeded()}, seeded()})
+	expectDecoded(t, codec, `{}`, state{limits{seeded()}, limits{counts{}}, counts{}})
+	expectDecoded(t, codec, `{"Omitted":{}}`, state{limits{seeded()}, limits{seeded()}, counts{}})
+}
+
+func TestEachRestoreGetsItsOwnInitialEntries(t *testing.T) {
+	type state struct {
+		Shared counts
+		Nested map[string]counts
+	}
+	shared := seeded()
+	var made []string
+	codec := NewStateCodec(
+		func() state { return state{shared, map[string]counts{"a": seeded()}} },
+		func(field string) { made = append(made, field) })
+	for range 2 {
+		got := expectDecoded(t, codec, `{}`, state{seeded(), map[string]counts{"a": seeded()}})
+		got.Shared["seed"]++
+		got.Nested["a"]["seed"]++
+	}
+	if want := []string{"Shared", "Nested", "Shared", "Nested"}; !reflect.DeepEqual(made, want) {
+		t.Errorf("the maps %v were reported, want %v", made, want)
 	}
 }
 
@@ -122,9 +169,9 @@ func TestNewMapsAreRestoredEmpty(t *testing.T) {
 func TestOmittedMapsAreRestoredExactly(t *testing.T) {
 	for _, m := range []counts{nil, {}, {"a": 1}} {
 		restoresExactly(t, grownCodec(), grown{Plain: m, Omitted: m, Part: part{1, m}, Pointer: &part{2, m}})
-		restoresExactly(t, NewStateCodec(&part{Inner: counts{}}), &part{Inner: m})
+		restoresExactly(t, codecOf(&part{Inner: counts{}}), &part{Inner: m})
 	}
-	restoresExactly(t, NewStateCodec(&part{Inner: counts{}}), nil)
+	restoresExactly(t, codecOf(&part{Inner: counts{}}), nil)
 }
 
 func restoresExactly[S any](t *testing.T, codec *StateCodec[S], state S) {

@@ -1,0 +1,43 @@
+package copycat
+
+import (
+	"log/slog"
+	"slices"
+	"sync"
+)
+
+// newMapWarnings logs once for each map that the restores of a subscription make. A program that rebuilds such a map
+// when it is nil never finds it nil, and nothing else would show that. The zero value is ready.
+type newMapWarnings struct {
+	mu     sync.Mutex
+	log    *slog.Logger // nil until Subscribe has the subscription, which may restore before that
+	fields []string
+}
+
+func (w *newMapWarnings) add(field string) {
+	w.mu.Lock()
+	log, isNew := w.log, !slices.Contains(w.fields, field)
+	if isNew {
+		w.fields = append(w.fields, field)
+	}
+	w.mu.Unlock()
+	if isNew && log != nil {
+		warnOfNewMap(log, field)
+	}
+}
+
+// logTo logs the fields that were added so far, and sets the logger for later ones.
+func (w *newMapWarnings) logTo(log *slog.Logger) {
+	w.mu.Lock()
+	earlier := slices.Clone(w.fields)
+	w.log = log
+	w.mu.Unlock()
+	for _, field := range earlier {
+		warnOfNewMap(log, field)
+	}
+}
+
+func warnOfNewMap(log *slog.Logger, field string) {
+	log.Warn("the snapshot lacks a map that Initial makes, so the restore has made it; "+
+		"if Apply rebuilds this map when it is nil, leave it out of Initial", "field", field)
+}
