@@ -38,7 +38,7 @@ type conn struct {
 	evidence *evidence
 	plain    bool // it lacks the key or TLS, although this node has it
 
-	carried atomic.Bool // a message has come in on it, so it is no spare
+	isSpare atomic.Bool // it came in, and the last frame on it was the ping of a spare
 
 	reading atomic.Pointer[time.Time] // since when a fetch has waited for its next frame
 

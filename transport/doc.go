@@ -109,6 +109,8 @@
 //
 // Purpose 7 is for calls, like 2. Only a node that sends plain traffic otherwise uses it (secured.go).
 //
+// A ping with the number 0 says that a connection for messages is a spare. Older listeners answer it like any other.
+//
 // Purpose 8 is for messages, like 1. It is dialed only to a listener whose welcome has version 1.3 or later.
 //
 // On the others come frames (frame.go): length of the body 4, version 1, type 1, flags

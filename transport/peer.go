@@ -265,7 +265,7 @@ func (p *peer) attach(c *conn) *link {
 	if rerouted || p.outdated(c) {
 		closeQuietly(c.raw)
 	}
-	if c.remote.purpose.carriesOrdinary() && slices.ContainsFunc(olds, func(old *link) bool { return old.c.carried.Load() }) {
+	if c.remote.purpose.carriesOrdinary() && slices.ContainsFunc(olds, func(old *link) bool { return !old.c.isSpare.Load() }) {
 		p.checkPaths() // its dialer gave a connection up, and even the close was lost
 	}
 	for _, old := range olds {

@@ -107,8 +107,8 @@ func (p *peer) receiveMessages(c *conn) error {
 			return err
 		}
 		t.counters.bytesReceived.Add(uint64(len(f.body) + frameHeader))
-		if f.kind != framePing && !c.carried.Load() {
-			c.carried.Store(true)
+		if isSpare := isSparePing(f); isSpare != c.isSpare.Load() {
+			c.isSpare.Store(isSpare)
 		}
 		switch f.kind {
 		case frameMessages:

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"os"
@@ -97,7 +98,10 @@ func (o *outbox) runSpare(ctx context.Context, s *spare) *conn {
 // holdSpare reads from a spare, so that its end is noticed at once, and pings it. It reports whether the
 // connection works when ctx ends. Whoever ends ctx must interrupt the read afterwards.
 func (p *peer) holdSpare(ctx context.Context, c *conn, patience time.Duration) (works bool) {
-	for pinged := false; ; {
+	if c.pingSpare(patience) != nil { // it tells the listener what this connection is
+		return false
+	}
+	for pinged := true; ; {
 		wait := p.t.cfg.IdleTimeout / 2
 		if pinged {
 			wait = patience
@@ -121,13 +125,21 @@ func (p *peer) holdSpare(ctx context.Context, c *conn, patience time.Duration) (
 			p.bye(c)
 			return false
 		default:
-			// A sender counts its pings from 1, and ignores the answer to this one.
-			if pinged = true; c.write(appendFrame(nil, framePing, make([]byte, 8)), patience) != nil {
+			if pinged = true; c.pingSpare(patience) != nil {
 				return false
 			}
 		}
 	}
 }
+
+// sparePing is the body of a spare's pings. A sender counts its own from 1, and ignores the answer to this one.
+var sparePing [8]byte
+
+func (c *conn) pingSpare(patience time.Duration) error {
+	return c.write(appendFrame(nil, framePing, sparePing[:]), patience)
+}
+
+func isSparePing(f frame) bool { return f.kind == framePing && bytes.Equal(f.body, sparePing[:]) }
 
 // takeSpare returns the outbox's spare, or nil. It ends a dial in flight, which could otherwise succeed after the
 // caller's own, and replace that connection at the listener.
