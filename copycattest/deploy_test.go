@@ -2,8 +2,13 @@ package copycattest_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/gob"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -15,6 +20,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/admin"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/eventlog"
@@ -54,10 +60,14 @@ func stateOf[S, C, R any](t *testing.T, sub *copycat.Typed[S, C, R]) (state S) {
 
 func expectCondition(t *testing.T, c *copycattest.Simulation, kind copycat.ConditionKind) {
 	t.Helper()
-	time.Sleep(5 * time.Second)
-	if all := c.Node(0).Status().Conditions; !slices.ContainsFunc(all, func(c copycat.Condition) bool { return c.Kind == kind }) {
-		t.Errorf("%v is not among %v", kind, all)
+	if !hasCondition(c, kind) {
+		t.Errorf("%v is not among %v", kind, c.Node(0).Status().Conditions)
 	}
+}
+
+func hasCondition(c *copycattest.Simulation, kind copycat.ConditionKind) bool {
+	time.Sleep(5 * time.Second)
+	return slices.ContainsFunc(c.Node(0).Status().Conditions, func(c copycat.Condition) bool { return c.Kind == kind })
 }
 
 // withTypes returns a version that only decodes.
@@ -303,4 +313,259 @@ func TestDeployLengthensTheRetention(t *testing.T) {
 		rig.Equal(t, got(open().Status(t.Context()))(t).Oldest, offset)
 		rig.Equal(t, got(open(short).Status(t.Context()))(t).Oldest, offset+1)
 	})
+}
+
+// afterAnOldSnapshot returns the state once a new version has proposed a change, and v1 has then run until a snapshot was due.
+// noticed reports whether v1 was incomplete.
+func afterAnOldSnapshot[S, C any](t *testing.T, newer copycat.TypedMachine[S, C, int], change C) (state S, noticed bool) {
+	t.Helper()
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		got(deploy(t, c, newer).Propose(t.Context(), change))(t)
+		compact(t, deploy(t, c, withTypes[bankV1, paymentV1]()), paymentV1{})
+		noticed = hasCondition(c, copycat.ConditionCopyIncomplete)
+		state = stateOf(t, deploy(t, c, newer))
+	})
+	return state, noticed
+}
+
+func TestDeployAddsADerivedField(t *testing.T) {
+	type bank struct{ Payments int }
+	type payment struct {
+		Amount  int
+		Counted bool
+	}
+	counting := func(always bool) copycat.TypedMachine[bank, payment, int] {
+		return copycat.TypedMachine[bank, payment, int]{Apply: func(b *bank, p payment, _ copycat.Commit) int {
+			if p.Amount != 0 && (always || p.Counted) {
+				b.Payments++
+			}
+			return b.Payments
+		}}
+	}
+	state, noticed := afterAnOldSnapshot(t, counting(true), payment{Amount: 10})
+	rig.Equal(t, state.Payments, 0)
+	rig.Equal(t, noticed, false)
+
+	state, noticed = afterAnOldSnapshot(t, counting(false), payment{10, true})
+	rig.Equal(t, state.Payments, 1)
+	rig.Equal(t, noticed, true)
+}
+
+func TestDeploySetsAPointerToZero(t *testing.T) {
+	type limit struct { // the state, and also the change
+		Limit    *int
+		HasLimit bool
+	}
+	newer := copycat.TypedMachine[limit, limit, int]{Apply: func(state *limit, change limit, _ copycat.Commit) int {
+		*state = cmp.Or(change, *state)
+		return 0
+	}}
+	state, noticed := afterAnOldSnapshot(t, newer, limit{Limit: new(0)})
+	rig.Equal(t, state.Limit, nil)
+	rig.Equal(t, noticed, false)
+
+	state, noticed = afterAnOldSnapshot(t, newer, limit{new(0), true})
+	rig.Equal(t, state.Limit, new(0))
+	rig.Equal(t, noticed, true)
+}
+
+// unsetFieldsCount reports whether v1 is incomplete after an empty change of type C.
+func unsetFieldsCount[C any](t *testing.T) (incomplete bool) {
+	t.Helper()
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		var unset C
+		got(deploy(t, c, withTypes[bankV1, C]()).Propose(t.Context(), unset))(t)
+		stateOf(t, deploy(t, c, withTypes[bankV1, paymentV1]()))
+		incomplete = hasCondition(c, copycat.ConditionCopyIncomplete)
+	})
+	return incomplete
+}
+
+func TestDeployAddsAnArrayOrAQuotedNumber(t *testing.T) {
+	type array struct{ ID [16]byte }
+	type quoted struct {
+		Cents int64 `json:",string"`
+	}
+	type omitted struct {
+		ID    [16]byte `json:",omitzero"`
+		Cents int64    `json:",string,omitzero"`
+	}
+	rig.Equal(t, unsetFieldsCount[array](t), true)
+	rig.Equal(t, unsetFieldsCount[quoted](t), true)
+	rig.Equal(t, unsetFieldsCount[omitted](t), false)
+}
+
+// divergesBesideV1 reports whether a version with the state S diverges from v1, if each digest is the JSON of the state.
+func divergesBesideV1[S any](t *testing.T, initial func() S) (diverged bool) {
+	t.Helper()
+	older, newer := withTypes[bankV1, paymentV1](), withTypes[S, paymentV1]()
+	older.Digest, newer.Digest, newer.Initial = jsonDigest[bankV1], jsonDigest[S], initial
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		stateOf(t, deploy(t, c, older))
+		compact(t, got(newer.Subscribe(t.Context(), c.Node(0), copycat.NamedID("bank")))(t), paymentV1{})
+		diverged = hasCondition(c, copycat.ConditionDiverged)
+		rig.Equal(t, bankStatus(t, c).Snapshot > 0, !diverged)
+	})
+	return diverged
+}
+
+func jsonDigest[S any](state *S) []byte {
+	data, err := json.Marshal(state)
+	return fmt.Append(data, err)
+}
+
+func TestDeployAddsAFieldUnderAJSONDigest(t *testing.T) {
+	type omitted struct {
+		Balances map[string]int
+		Notes    map[string]string `json:",omitempty"`
+		Payments int               `json:",omitzero"`
+	}
+	rig.Equal(t, divergesBesideV1(t, func() bankV2 { return bankV2{Notes: map[string]string{}} }), true)
+	rig.Equal(t, divergesBesideV1(t, func() omitted { return omitted{Notes: map[string]string{}} }), false)
+}
+
+func bankStatus(t *testing.T, c *copycattest.Simulation) copycat.StructureStatus {
+	t.Helper()
+	status, found := c.Node(0).DataStructureStatus(copycat.NamedID("bank"))
+	rig.Equal(t, found, true)
+	return status
+}
+
+func TestDeployRemovesAFieldWithDefaultSettings(t *testing.T) {
+	long.Medium(t)
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		got(deploy(t, c, v2).Propose(t.Context(), paymentV2{"alice", 10, "rent"}))(t)
+		discarding := v1
+		discarding.DiscardUnknown = true
+		compact(t, deploy(t, c, discarding), paymentV1{"alice", 10})
+		time.Sleep(10 * time.Minute)
+		deploy(t, c, v1)
+		expectCondition(t, c, copycat.ConditionCopyIncomplete)
+
+		bank := deploy(t, c, discarding)
+		stateOf(t, bank)
+		for noted, sent := bankStatus(t, c).Commits, 0; bankStatus(t, c).Snapshot <= noted; sent += 10_000 {
+			if sent > 100_000 {
+				t.Fatalf("no snapshot after %d changes", sent)
+			}
+			for range 10_000 {
+				check(t, bank.Send(t.Context(), paymentV1{Account: "alice"}))
+			}
+			time.Sleep(5 * time.Second)
+		}
+		rig.Equal(t, stateOf(t, deploy(t, c, v1)).Balances["alice"], 310)
+		expectComplete(t, c.Node(0))
+	})
+}
+
+// strictCopy is a program's own state machine. Like the tutorial's, it refuses snapshots after it has loaded an unknown field.
+type strictCopy[S any] struct {
+	state   S
+	unknown error
+}
+
+func (*strictCopy[S]) Apply(uint64, [][]byte) []any { return nil }
+
+func (s *strictCopy[S]) Capture() (func(io.Writer) error, error) {
+	return func(w io.Writer) error { return json.NewEncoder(w).Encode(s.state) }, s.unknown
+}
+
+func (s *strictCopy[S]) Restore(from io.Reader) error {
+	strict := json.NewDecoder(from)
+	strict.DisallowUnknownFields()
+	s.unknown = strict.Decode(&s.state)
+	return nil
+}
+
+// strictV1Refuses reports whether a strict copy of bankV1 refuses snapshots after it has loaded a newer state.
+func strictV1Refuses[S any](t *testing.T, newer S) (refuses bool) {
+	t.Helper()
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		createBank(t, c, got(json.Marshal(newer))(t))
+		sub := got(c.Node(0).Subscribe(copycat.NamedID("bank"), &strictCopy[bankV1]{}))(t)
+		for range 30 {
+			got(sub.Propose(t.Context(), []byte("{}")))(t)
+			time.Sleep(time.Second)
+		}
+		refuses = bankStatus(t, c).Snapshot < deploySnapshotEntries
+	})
+	return refuses
+}
+
+func createBank(t *testing.T, c *copycattest.Simulation, snapshot []byte) {
+	t.Helper()
+	check(t, copycat.CreateFromSnapshot(t.Context(), c.Node(0), copycat.NamedID("bank"), bytes.NewReader(snapshot), int64(len(snapshot))))
+}
+
+func TestDeployAddsAMapToItsOwnStateMachine(t *testing.T) {
+	type omitZero struct {
+		Notes map[string]string `json:",omitzero"`
+	}
+	type omitEmpty struct {
+		Notes map[string]string `json:",omitempty"`
+	}
+	rig.Equal(t, strictV1Refuses(t, omitZero{map[string]string{}}), true)
+	rig.Equal(t, strictV1Refuses(t, omitEmpty{map[string]string{}}), false)
+}
+
+func TestDeployCannotDecodeTheSnapshotOnChannels(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		createBank(t, c, []byte(`{"Balances":"of another type"}`))
+		provider := func() ([]byte, error) { return nil, errors.ErrUnsupported }
+		ch := got(copycat.SubscribeToDataStructureWith(t.Context(), c.Node(0), copycat.NamedID("bank"), provider))(t)
+		var loadFailed atomic.Bool
+		go func() {
+			for range ch.Commits() {
+				snapshot, err := ch.Snapshot()
+				loadFailed.Store(err != nil || json.Unmarshal(snapshot, new(bankV1)) != nil)
+				ch.Applied()
+			}
+		}()
+		check(t, ch.ReadBarrier(within(t, time.Minute)))
+		rig.Equal(t, loadFailed.Load(), true) // the program knows it as soon as the barrier has passed
+		check(t, waitHealthy(c.Node(0), time.Minute))
+	})
+}
+
+func TestDeployRefusesSnapshotsOnChannels(t *testing.T) {
+	const changes = 30
+	for _, withHandle := range []bool{false, true} {
+		deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+			cc, id := c.Node(0), copycat.NamedID("bank")
+			createBank(t, c, []byte("{}"))
+			refuse := func() ([]byte, error) { return nil, errors.ErrUnsupported }
+			var (
+				proposals chan<- []byte
+				commits   <-chan []byte
+				load      copycat.SnapshotConsumer
+				confirm   = func() {}
+				err       error
+			)
+			if withHandle {
+				ch := got(copycat.SubscribeToDataStructureWith(t.Context(), cc, id, refuse))(t)
+				proposals, commits, load, confirm = ch.Proposals(), ch.Commits(), ch.Snapshot, ch.Applied
+			} else {
+				proposals, commits, _, load, err = cc.SubscribeToDataStructure(id, refuse)
+				check(t, err)
+			}
+			var loads, applied atomic.Int64
+			go func() {
+				for change := range commits {
+					if change != nil {
+						applied.Add(1)
+					} else if _, err := load(); err == nil {
+						loads.Add(1)
+					}
+					confirm()
+				}
+			}()
+			for range changes {
+				proposals <- []byte("{}")
+				time.Sleep(time.Second)
+			}
+			rig.Equal(t, hasCondition(c, copycat.ConditionProviderFailed), true)
+			rig.Equal(t, loads.Load() == 1, withHandle)
+			rig.Equal(t, applied.Load() > changes, !withHandle)
+		})
+	}
 }
