@@ -60,7 +60,25 @@ func openService(ctx context.Context, cc copycat.CopyCat) (*service, error) {
 		}()
 		return s, copycat.RecordName(cc, "tutorial")
 	})
-	return &service{stores}, err
+	if err != nil {
+		return nil, err
+	}
+	s := &service{stores}
+	if err := s.awaitState(ctx); err != nil {
+		return nil, errors.Join(fmt.Errorf("load the store: %w", err), stores.Close(ctx))
+	}
+	return s, nil
+}
+
+// awaitState returns once this node has loaded the store and applied its log.
+func (s *service) awaitState(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	first, err := s.stores.Get(ctx)
+	if err != nil {
+		return err
+	}
+	return first.sub.ReadBarrier(ctx)
 }
 
 func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {

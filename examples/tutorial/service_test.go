@@ -99,6 +99,16 @@ func TestServiceWaitsForTheNodeThatCreatesTheStore(t *testing.T) {
 	})
 }
 
+func TestServiceDoesNotStartWithoutItsState(t *testing.T) {
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		snapshot := strings.NewReader(`{"Items":"of another version"}`)
+		must(t, copycat.CreateFromSnapshot(t.Context(), c.Node(0), copycat.NamedID("tutorial"), snapshot, snapshot.Size()))
+		if _, err := newService(t.Context(), c.Node(0), false); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("a snapshot that does not load gives %v", err)
+		}
+	})
+}
+
 func TestServeArchivesUntilItStops(t *testing.T) {
 	location := t.TempDir()
 	args := []string{"-dir", t.TempDir(), "-host", "127.0.0.1", "-port", "0", "-gossip-port", "0", "-http", "127.0.0.1:0", "-archive", location, "-create"}
