@@ -86,3 +86,14 @@ func TestOrderSurvivesTheLossOfThePrimarySite(t *testing.T) {
 		}
 	}, func(cfg *copycat.Config) { cfg.DataCenter = sites[cfg.DataCenter] })
 }
+
+func TestRestartWithAnotherConfiguration(t *testing.T) {
+	var configs []*copycat.Config // by node
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		c.Stop(2)
+		configs[2].DataCenter = "oslo"
+		if dc := c.Start(2).Status().DataCenter; dc != "oslo" {
+			t.Errorf("node 2 runs in %s", dc)
+		}
+	}, func(cfg *copycat.Config) { configs = append(configs, cfg) })
+}
