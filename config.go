@@ -100,8 +100,9 @@ type Config struct {
 	// passed. Set it on all nodes of a cluster with two sites. With two sites, a voting node waits up to 4 s in any case.
 	AwaitOtherSite time.Duration
 
-	// NodeName is an optional label that Status and node events show beside the NodeID. It need not
-	// be unique, and may change between starts. At most 64 bytes of text.
+	// NodeName optionally names the node's machine. Status and node events show it beside the NodeID. A new node
+	// with a dead node's name, address and data center replaces that node without waiting for ReplaceAfter.
+	// The name need not be unique, and may change between starts. At most 64 bytes of text.
 	NodeName string
 	// DataCenter and Rack say where the node stands; replicas are spread over
 	// data centers first, then over racks. At most 64 bytes of text. DataCenter is compared without

@@ -85,7 +85,7 @@ var (
 	// ErrUpgradeRequired: a state machine needs a feature that a member of its structure's group is
 	// too old for. The error is an *UpgradeError.
 	ErrUpgradeRequired = raftgroup.ErrUpgradeRequired
-	// ErrClockSkew: this node's clock disagrees with the other nodes' clocks.
+	// ErrClockSkew: this node's clock disagrees with the other nodes' clocks. It is only the cause of a Condition.
 	ErrClockSkew = fault.ErrClockSkew
 	// ErrReadDelayTooShort: the round trip from this node to a structure's leader is too long for its
 	// WithReadDelay. It is only the cause of a Condition: reads still succeed.

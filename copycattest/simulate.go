@@ -23,9 +23,12 @@ type Simulation struct {
 // the production code, but open no socket and no file. Time is virtual: it advances when all goroutines wait, so
 // time.Sleep and timeouts take only the CPU time of the work that happens meanwhile.
 //
-// The nodes are named "node 0" and so on, and each has a data center of its own ("dc1" and so on). Each change may alter
-// a node's configuration. When test is called, the nodes know one another. Afterwards they are shut down, with the
-// handles that are still open. The test's own goroutines must end by then, or with t.Context. A failed test prints its
+// The nodes are named "node 0" and so on, and each has a data center of its own ("dc1" and so on). Each change is called once
+// for each node, in order, and may alter its configuration. The test may keep that pointer and alter the configuration
+// while the node is down, for its next Start.
+//
+// When test is called, the nodes know one another. Afterwards they are shut down, with the handles
+// that are still open. The test's own goroutines must end by then, or with t.Context. A failed test prints its
 // failure, then the faults with their times, then the nodes' logs. Call t.Run and t.Parallel outside Simulate.
 //
 // Virtual time cannot advance while a goroutine waits for a sync.Mutex, for real I/O, or for a channel from outside
