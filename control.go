@@ -30,7 +30,7 @@ func (a *api) control(n *node.Node, answers nodestatus.Answers) nodestatus.Answe
 		nodestatus.AwaitRedundant.Route(func(ctx context.Context, s ID) (struct{}, error) {
 			return struct{}{}, a.structures.AwaitRedundant(ctx, s)
 		}),
-		nodestatus.Alter.Route(a.serveAlter), nodestatus.Drop.Route(a.serveDrop),
+		nodestatus.Alter.Route(a.serveAlter), nodestatus.AlterVoterList.Route(a.serveAlter), nodestatus.Drop.Route(a.serveDrop),
 	)
 }
 
@@ -40,6 +40,7 @@ func (a *api) serveAlter(ctx context.Context, req nodestatus.Alteration) (struct
 		optional(req.Voters, WithVoters), optional(req.DataCenters, WithDataCenterReplicas), optional(req.Learners, WithLearnersPerDataCenter),
 		optional(req.Preferred, WithPreferredDataCenter), optional(req.ReadDelay, WithReadDelay),
 		optional(req.Pinned, func(names []string) AllocationOption { return WithPinnedDataCenters(names...) }),
+		optional(req.VoterDataCenters, func(names []string) AllocationOption { return WithVoterDataCenters(names...) }),
 	)
 	return struct{}{}, a.alter(ctx, &req.Structure, req.Name, opts)
 }
@@ -151,7 +152,7 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 			Commit: g.Commit, Applied: g.Applied, Lag: g.Lag, Commits: g.Commits, Snapshot: g.Snapshot, Sessions: g.Sessions,
 			QuorumLost: g.QuorumLost, Joint: g.Joint, Deleted: g.Deleted, LastError: nodestatus.Text(g.LastError),
 			Quiet: g.Quiet, Wished: g.Options.Voters, Waits: g.Waits, Members: []nodestatus.Member{}, Name: g.Name, Kind: g.Kind,
-			ReadDelay: g.Options.ReadDelay, Backlog: g.Backlog,
+			ReadDelay: g.Options.ReadDelay, Backlog: g.Backlog, VoterDataCenters: g.Options.VoterDataCenters,
 		}
 		one.Key, one.OldKeysOn = uint32(g.Key), g.OldKeysOn
 		for _, key := range g.OldKeys {

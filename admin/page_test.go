@@ -61,6 +61,12 @@ func TestPageInBrowser(t *testing.T) {
 	b.call("Input.insertText", `{"text": `+quote(name[:9])+`}`)
 	b.awaitText("#structures", name)
 
+	t.Log("a list of data centers for the voters, which cannot be met")
+	listed := copycat.NamedID(name)
+	must(t, cluster.Nodes[0].AlterDataStructure(t.Context(), listed, copycat.WithVoterDataCenters("dc1", site)))
+	b.awaitText("#structures", "voters prefer dc1, "+site)
+	b.awaitText("#structures", "no voter in listed data center dc1")
+
 	t.Log("a node goes down; search and focus stay")
 	cluster.Nodes[2].Shutdown()
 	b.awaitText("#verdict", "1 node unreachable")

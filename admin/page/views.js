@@ -198,14 +198,15 @@ function structureRow(s, status, label, severalVote) {
   const name = s.catalog || s.name ? html("strong", { title: s.id }, s.name ?? "The catalog") : html("code", {}, s.id);
   // The cause at the top of the page says why a quorum is lost.
   const explained = status.cause && s.state === "no quorum";
-  const waits = (oneVoter || s.state !== "available") && !explained && s.waits;
+  const waits = (oneVoter || s.voter_data_centers || s.state !== "available") && !explained && s.waits;
   return html("tr", s.parent ? { class: "shard" } : {},
     html("td", { class: "name" }, name),
     cell("Kind", s.kind ?? "–", note(s.store && count(s.store.shards, "shard")), note(s.keys && `key ${s.keys.join(", ")}`),
       note(s.keys_unknown && "keys unknown")),
     cell("State", badge(state), note(s.inferred ? "no replica reported" : waits && readable(waits, status, label))),
     cell("Leader", s.leader ? label(s.leader) : "–"),
-    fill(cell("Replicas", members.map((member) => memberTag(member, label))), { class: "members" }, []),
+    fill(cell("Replicas", members.map((member) => memberTag(member, label)),
+      note(s.voter_data_centers && `voters prefer ${s.voter_data_centers.join(", ")}`)), { class: "members" }, []),
     cell("Depends on", s.depends_on?.join(", ") ?? "–", note(s.no_standby && `no standby: ${s.no_standby}`),
       note(s.standby_missing && "no standby copy"),
       note(s.standby_lag_seconds >= 1 && `standby ${lagSeconds(s.standby_lag_seconds)} behind`)),

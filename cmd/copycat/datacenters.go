@@ -13,14 +13,17 @@ import (
 // checkDataCenters refuses an alteration that names a data center without a node, or allows none with a voting node.
 // Nodes that are down count. The library accepts any name, since its nodes may join later.
 func checkDataCenters(ctx context.Context, t *task, a nodestatus.Alteration) error {
-	var pinned, preferred []string
+	var pinned, preferred, listed []string
 	if a.Pinned != nil {
 		pinned = *a.Pinned
 	}
 	if a.Preferred != nil && *a.Preferred != "" {
 		preferred = []string{*a.Preferred}
 	}
-	if len(pinned)+len(preferred) == 0 {
+	if a.VoterDataCenters != nil {
+		listed = *a.VoterDataCenters
+	}
+	if len(pinned)+len(preferred)+len(listed) == 0 {
 		return nil
 	}
 	status, err := t.status(ctx)
@@ -35,13 +38,14 @@ func checkDataCenters(ctx context.Context, t *task, a nodestatus.Alteration) err
 		}
 	}
 	const way = "nothing was changed; -allow-unknown accepts a data center whose nodes join later"
-	for _, name := range slices.Concat(pinned, preferred) {
+	for _, name := range slices.Concat(pinned, preferred, listed) {
 		if _, ok := voting[placement.DataCenterKey(name)]; !ok {
 			nearest, _ := suggest.Nearest(name, known)
 			return fmt.Errorf("no node is in data center %.80q, and the nearest is %q: %s", name, nearest, way)
 		}
 	}
-	for _, names := range [][]string{pinned, preferred} {
+	// One of the pinned data centers needs a voting node, and so does each listed one.
+	for _, names := range slices.AppendSeq([][]string{pinned, preferred}, slices.Chunk(listed, 1)) {
 		if len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return voting[placement.DataCenterKey(name)] }) {
 			return fmt.Errorf("no voting node is in %q: %s", names, way)
 		}

@@ -27,7 +27,7 @@ func forget(ctx context.Context, t *task) error {
 	if *which == "" {
 		return errors.New("which structure? -structure NAME or ID")
 	}
-	found, err := resolveStructure(ctx, t.dir, *which)
+	found, err := resolveStructure(ctx, t.dir, *which, 0)
 	if err != nil {
 		return err
 	}

@@ -77,6 +77,7 @@ func TestCommandGolden(t *testing.T) {
 		"/holdings":          nodestatus.Holdings{Record: nodestatus.Record{Birth: 7, Recovery: 2, Follows: 3}, Nodes: []nodestatus.Holding{{NodeID: "a"}, {NodeID: "b", Error: "silent"}}},
 		"/resolve/structure": nodestatus.Named{ID: structure, Name: "a&b c", Kind: "kv"}, "/resolve/node": nodestatus.Named{ID: node},
 		"/forget": struct{}{}, "/leave": struct{}{}, "/removal": nodestatus.Removal{}, "/move-leader": struct{}{},
+		"/alter": struct{}{}, // like release 0.10, this node has no route for a list of data centers
 	}
 	var mu sync.Mutex
 	var requests []string
@@ -100,7 +101,8 @@ func TestCommandGolden(t *testing.T) {
 	for _, typed := range []string{
 		"status DIR", "status -verbose DIR", "status -json -check DIR", "status URL", "status -verbose URL", "status -json URL", "ls DIR", "ls -ids DIR", "ls -json DIR", "wait DIR",
 		"forget -structure a&b+c DIR", "forget -structure a&b+c -yes DIR", "leave DIR", "leave -yes -timeout 90.0005s DIR",
-		"remove-node -node a&b DIR", "remove-node -node a&b -yes DIR", "move-leader DIR orders a", "primary DIR",
+		"remove-node -node a&b DIR", "remove-node -node a&b -yes DIR", "move-leader DIR orders a", "primary DIR", "nodes DIR",
+		"alter -voters 3 DIR orders", "alter -voters 3 -allow-unknown -voters-in a,b DIR orders", "alter -voters-near DIR orders",
 	} {
 		var out strings.Builder
 		code := run(t.Context(), strings.Fields(strings.NewReplacer("DIR", dir, "URL", page.URL).Replace(typed)), strings.NewReader(""), &out, &out)
@@ -153,6 +155,7 @@ func TestRoutesGolden(t *testing.T) {
 		"POST /backup/done?began=2030-01-02T03%3A04%3A05%2B01%3A00", "POST /backup/done?began=x",
 		"POST /leave", "POST /leave?within=soon", "POST /leave?within=1m0s",
 		"POST /primary?within=20000ms {}", "POST /primary {}", "POST /primary?within=20000ms {", "POST /backup {", "POST /restore {", "POST /export {",
+		"POST /nearest?within=20000ms {}", "POST /alter/voter-list?within=20000ms {",
 	} {
 		words := append(strings.Fields(request), "")
 		resp := result(client.Do(result(http.NewRequestWithContext(t.Context(), words[0], "http://node"+words[1], strings.NewReader(words[2])))(t)))(t)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -89,5 +90,60 @@ func TestStatusNamesTheClusterThatReplacedItsOwn(t *testing.T) {
 		c.Wipe(client)
 		noError(c, c.Start(client))
 		c.expect(0, "", "wait", "-timeout", "1m")
+	})
+}
+
+func TestAdviceAfterASecondNewDisk(t *testing.T) {
+	long.Medium(t)
+	simulateNamed(t, []string{"ann", "bob", "cid"}, func(c console) {
+		c.keepLostNodes()
+		c.healthy()
+		second := c.nodeID(1)
+		c.Wipe(0)
+		noError(c, c.Start(0))
+		c.expect(0, "", "wait", "-timeout", "1m")
+		c.Wipe(1)
+		noError(c, c.Start(1))
+
+		for _, said := range []string{
+			c.on(1).expect(1, "", "wait", "-timeout", "20s"), c.on(2).expect(1, "", "wait", "-timeout", "4s"),
+			c.on(1).expect(0, "", "status"), c.on(2).expect(0, "", "status", "-verbose"),
+		} {
+			expectLines(t, said, `cause +Node bob runs with another data directory.* wait for ReplaceAfter`, `remedy .* copycat remove-node -node `+second)
+			if wrong := regexp.MustCompile(`(?m)^cause .*ann|add a (new )?node`).FindString(said); wrong != "" {
+				t.Errorf("wrong advice %q in:\n%s", wrong, said)
+			}
+		}
+		c.on(2).expect(0, "removed node "+second, "remove-node", "-yes", "-node", "bob", "DIR")
+		c.on(1).expect(0, "", "wait", "-timeout", "1m")
+	})
+}
+
+// This is the manual's procedure. Its remove-node may come before or after the new node has taken over.
+func TestReplaceDisksInTurn(t *testing.T) {
+	long.Medium(t)
+	names := []string{"ann", "bob", "cid", "standby"}
+	configure := func(i int, cfg *copycat.Config) {
+		cfg.NodeName, cfg.DataCenter, cfg.ReplaceAfter = names[i], "oslo", time.Hour
+		if names[i] == "standby" {
+			cfg.DataCenter = "bergen"
+		}
+	}
+	virtual.Run(t, virtual.Options{Nodes: len(names), Configure: configure}, func(t *testing.T, cluster *virtual.Cluster) {
+		c := console{T: t, Cluster: cluster}
+		c.expect(0, "", "primary", "-set", "oslo")
+		c.expect(0, "", "create", "map", "orders")
+		c.expect(0, "", "put", "orders", "tea", "1")
+		c.healthy()
+		for node, name := range names {
+			former := c.nodeID(node)
+			c.Wipe(node)
+			noError(c, c.Start(node))
+			time.Sleep([]time.Duration{time.Minute, 15 * time.Second}[min(node, 1)])
+			c.on((node+1)%len(names)).expect(0, "removed node "+former, "remove-node", "-yes", "-node", name, "DIR")
+			c.on(node).expect(0, "", "wait", "-timeout", "1m")
+		}
+		c.expect(0, "1", "get", "orders", "tea")
+		c.expect(0, "", "status", "-check")
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
+	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
@@ -31,13 +32,34 @@ func resolve(ctx context.Context, op nodestatus.Operation[string, nodestatus.Nam
 	return found, err
 }
 
-// resolveStructure reads a name or an ID with the help of the running node. Only a name is checked.
-func resolveStructure(ctx context.Context, dir, text string) (names.Structure, error) {
+// awaitName looks a structure's name up, and asks again for up to patience while the catalog does not answer.
+func awaitName(ctx context.Context, dir, text string, patience time.Duration) (nodestatus.Named, error) {
+	waiting, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	// The first lookup may outlast patience: a node answers for the names that it knows after giving up on the catalog.
+	found, err := resolve(ctx, nodestatus.ResolveStructure, dir, text)
+	for found.Unconfirmed {
+		select {
+		case <-time.After(restartPoll):
+		case <-waiting.Done():
+			return found, err
+		}
+		next, nextErr := resolve(waiting, nodestatus.ResolveStructure, dir, text)
+		if nextErr == nil || waiting.Err() == nil { // otherwise the last refusal says more
+			found, err = next, nextErr
+		}
+	}
+	return found, err
+}
+
+// resolveStructure reads a name or an ID with the help of the running node. Only a name is checked. patience is
+// that of awaitName, and zero for a command that must answer soon without a quorum.
+func resolveStructure(ctx context.Context, dir, text string, patience time.Duration) (names.Structure, error) {
 	parsed := names.Parse(text)
 	if _, err := id.ParseStructure(text); err == nil {
 		return parsed, nil
 	}
-	found, err := resolve(ctx, nodestatus.ResolveStructure, dir, text)
+	found, err := awaitName(ctx, dir, text, patience)
 	if errors.Is(err, errors.ErrUnsupported) { // an older node knows no names
 		return parsed, nil
 	}
@@ -76,7 +98,7 @@ func appendStructure(list *[]copycat.ID, typed *[]string) func(string) error {
 func checkNames(ctx context.Context, dir string, structures []copycat.ID, typed []string) error {
 	for _, s := range structures {
 		if name := shardset.NameOf(s, typed); name != "" {
-			if _, err := resolveStructure(ctx, dir, "name:"+name); err != nil {
+			if _, err := resolveStructure(ctx, dir, "name:"+name, 0); err != nil {
 				return err
 			}
 		}
@@ -112,6 +134,15 @@ func resolveDownNode(ctx context.Context, dir, text string) (id.Node, error) {
 	for _, n := range cluster.Nodes {
 		if n.Name == text && n.IsDown() {
 			down = append(down, n.ID)
+		}
+	}
+	if len(down) == 0 { // a survey omits a node whose successor has taken over, but gossip remembers it for a while
+		status, _ := nodestatus.Ask(step, dir)
+		nodes := statustext.GossipedNodes(status)
+		for _, n := range nodes {
+			if n.Name == text && n.HasSuccessor(nodes) {
+				down = append(down, n.ID)
+			}
 		}
 	}
 	switch len(down) {

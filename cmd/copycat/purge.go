@@ -108,7 +108,7 @@ func purgeTarget(ctx context.Context, dir, which string, running bool) (string, 
 	case which == "all", which == "catalog", which == display.UnknownName:
 		return which, nil
 	case running:
-		s, err := resolveStructure(ctx, dir, which)
+		s, err := resolveStructure(ctx, dir, which, 0)
 		return s.ID.String(), err
 	}
 	s, err := resolveStored(dir, which)

@@ -1,13 +1,8 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
@@ -20,6 +15,8 @@ type changed struct {
 	Name   string `json:"name,omitempty"`
 	Done   string `json:"done"`
 	Leader string `json:"leader,omitempty"`
+
+	VoterDataCenters []string `json:"voter_data_centers,omitempty"`
 }
 
 func (t *task) changed(done string) changed {
@@ -52,69 +49,6 @@ func dropStructure(ctx context.Context, t *task) error {
 		return err
 	}
 	return emit(t, t.changed("deleted"), "deleted "+shown)
-}
-
-func alterStructure(ctx context.Context, t *task) error {
-	var a nodestatus.Alteration
-	number := func(name string, to **int, usage string) {
-		t.flags.Func(name, usage, func(text string) error {
-			n, err := strconv.Atoi(text)
-			*to = &n
-			return errors.Unwrap(err)
-		})
-	}
-	number("voters", &a.Voters, "odd `number` of voters, 1 to 9")
-	number("data-centers", &a.DataCenters, "`number` of data centers with a voter; also sets -voters, unless that is given")
-	number("learners", &a.Learners, "`number` of learners in each data center")
-	t.flags.Func("pin", "allow replicas only in these data `centers`, separated by commas; empty allows all", func(text string) error {
-		a.Pinned = &[]string{}
-		for name := range strings.SplitSeq(text, ",") {
-			if name = strings.TrimSpace(name); name != "" {
-				*a.Pinned = append(*a.Pinned, name)
-			}
-		}
-		return nil
-	})
-	t.flags.Func("prefer", "data `center` for the leader; empty allows any", func(text string) error {
-		a.Preferred = &text
-		return nil
-	})
-	t.flags.Func("read-delay", "`duration` for which changes stay hidden, so that linearizable reads are local; 0 turns it off", func(text string) error {
-		d, err := time.ParseDuration(text)
-		a.ReadDelay = &d
-		return err
-	})
-	unknown := t.flags.Bool("allow-unknown", false, "let -pin and -prefer name a data center that has no node yet")
-	t.destructive()
-	if _, err := t.parse(ctx, "STRUCTURE", "Changes the placement or the read delay of a structure. Replicas move in the background. Other options stay."); err != nil {
-		return err
-	}
-	if a == (nodestatus.Alteration{}) {
-		return usageError(t.flags, "give at least one of -voters, -data-centers, -learners, -pin, -prefer and -read-delay")
-	}
-	if !*unknown {
-		if err := checkDataCenters(ctx, t, a); err != nil {
-			return err
-		}
-	}
-	if voters := cmp.Or(a.Voters, a.DataCenters); voters != nil && *voters == 1 {
-		if err := t.confirm(ctx, "With one voter, the loss of its disk loses the structure.", "alter"); err != nil {
-			return err
-		}
-	}
-	a.Structure, a.Name = t.structure.ID, t.structure.Name
-	_, _, _ = t.locate(ctx) // for the read delay; the next request reports a failure
-	switch _, err := request(ctx, t, nodestatus.Alter, a); {
-	case errors.Is(err, nodestatus.ErrNoAnswer):
-		return fmt.Errorf("%w; %s", err, nodestatus.RepeatAlter)
-	case err != nil:
-		return err
-	}
-	text := "altered " + display.Name(t.name)
-	if a != (nodestatus.Alteration{Structure: a.Structure, Name: a.Name, ReadDelay: a.ReadDelay}) {
-		text += "; its replicas move in the background"
-	}
-	return emit(t, t.changed("altered"), text)
 }
 
 func moveLeader(ctx context.Context, t *task) error {

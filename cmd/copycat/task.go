@@ -105,7 +105,7 @@ func (t *task) parse(ctx context.Context, operands, text string) ([]string, erro
 	if err := t.readKeyring(); err != nil || len(got) == 0 {
 		return nil, err
 	}
-	if t.structure, err = resolveStructure(ctx, t.dir, got[0]); err != nil {
+	if t.structure, err = resolveStructure(ctx, t.dir, got[0], t.timeout); err != nil {
 		return nil, err
 	}
 	if t.structure.Name == "" { // the label of an ID, if there is one

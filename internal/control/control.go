@@ -4,6 +4,7 @@ package control
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"time"
@@ -56,6 +57,7 @@ type Owner interface {
 	StorageHealth() error
 	Structures() *lifecycle.Service
 	Survey() (clusterstatus.Survey, error)
+	NearestDataCenters(context.Context) ([]string, error)
 	Primary(context.Context) (string, error)
 	SetPrimary(ctx context.Context, name string) error
 	Promote(context.Context, nodestatus.PromoteRequest) (nodestatus.Promotion, error)
@@ -67,7 +69,7 @@ type Owner interface {
 // Answers returns the handlers that need only the node. The root package adds those that answer with its types.
 func Answers(n *Node) nodestatus.Answers {
 	return slices.Concat(dataRoutes(n), maintenanceRoutes(n), subscriberRoutes(n), []nodestatus.Route{
-		nodestatus.GetCluster.Route(n.cluster), nodestatus.Primary.Route(n.primary),
+		nodestatus.GetCluster.Route(n.cluster), nodestatus.GetNearest.Route(n.nearest), nodestatus.Primary.Route(n.primary),
 		nodestatus.Promote.Route(n.promote), operator.GetLeftovers.Route(bounded(n, n.Purger.List)), operator.PurgeLeftovers.Route(bounded(n, n.Purger.Purge)),
 		operator.PlanSuperseded.Route(bounded(n, n.planSuperseded)), operator.BackupSuperseded.Route(n.backUpSuperseded),
 		nodestatus.ChangeUpgrade.Route(n.changeUpgrade),
@@ -97,9 +99,16 @@ func (n *Node) cluster(context.Context, struct{}) (clusterstatus.Cluster, error)
 	return clusterstatus.Merge(survey), nil
 }
 
+func (n *Node) nearest(ctx context.Context, _ struct{}) ([]string, error) {
+	return n.NearestDataCenters(ctx)
+}
+
 func (n *Node) resolveStructure(ctx context.Context, text string) (nodestatus.Named, error) {
 	s, err := n.Names.Resolve(ctx, text)
-	return nodestatus.Named{ID: s.ID.String(), Name: s.Name, Kind: s.Kind, Refusal: nodestatus.Refusal(nodestatus.Text(err))}, nil
+	return nodestatus.Named{
+		ID: s.ID.String(), Name: s.Name, Kind: s.Kind,
+		Refusal: nodestatus.Refusal(nodestatus.Text(err)), Unconfirmed: errors.Is(err, catalog.ErrCatalogUnavailable),
+	}, nil
 }
 
 // resolveNode gives a name to the successor of a node that has lost its data directory.

@@ -39,8 +39,18 @@ func dataRoutes(n *Node) []nodestatus.Route {
 	n.OnExit(d.leases.evict)
 	d.proposeOn = newStep(n, "/propose", d.proposeHere)
 	return []nodestatus.Route{
-		nodestatus.Locate.Route(d.locate), nodestatus.Export.Route(d.export), nodestatus.Tail.Route(bounded(n, d.tail)), nodestatus.Propose.Route(d.propose),
+		nodestatus.Locate.Route(bounded(n, d.awaitLocation)), nodestatus.Export.Route(d.export), nodestatus.Tail.Route(bounded(n, d.tail)), nodestatus.Propose.Route(d.propose),
 		nodestatus.Create.Route(d.create), snapshotRoute(n),
+	}
+}
+
+// awaitLocation repeats locate while neither the catalog nor gossip answers, as for a new lock during an election.
+func (d *data) awaitLocation(ctx context.Context, s id.Structure) (nodestatus.Location, error) {
+	for {
+		at, err := d.locate(ctx, s)
+		if !errors.Is(err, catalog.ErrCatalogUnavailable) || pause(ctx) != nil {
+			return at, err
+		}
 	}
 }
 

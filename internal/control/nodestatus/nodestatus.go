@@ -160,6 +160,8 @@ type Structure struct {
 	OldKeysOn        []string `json:"old_keys_on,omitempty"`
 
 	ReadDelay time.Duration `json:"read_delay_ns,omitempty"`
+	// VoterDataCenters is the list of copycat.WithVoterDataCenters. Waits says why it is not met.
+	VoterDataCenters []string `json:"voter_data_centers,omitempty"`
 
 	// NeedsSite is the other of two data centers, if there is no majority without it. The command derives it.
 	NeedsSite string `json:"-"`

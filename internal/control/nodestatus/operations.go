@@ -50,6 +50,11 @@ var (
 	StoreSnapshot = Operation[SnapshotPart, id.Node]{Path: "/store-snapshot"}
 	// Alter changes a structure's options.
 	Alter = Operation[Alteration, struct{}]{Path: "/alter"}
+	// AlterVoterList is Alter for a request with VoterDataCenters. Release 0.10 would ignore that field and report
+	// success, but it refuses an unknown path.
+	AlterVoterList = Operation[Alteration, struct{}]{Path: "/alter/voter-list"}
+	// GetNearest returns copycat.NearestDataCenters of the node.
+	GetNearest = Operation[struct{}, []string]{Path: "/nearest"}
 	// Create creates a ready-made structure from its empty state.
 	Create = Operation[Creation, struct{}]{Path: "/create"}
 	// Drop deletes a structure. It refuses a shard whose store exists.
@@ -89,6 +94,8 @@ type Named struct {
 	Name    string  `json:"name,omitempty"`
 	Kind    string  `json:"kind,omitempty"`
 	Refusal Refusal `json:"refusal,omitempty"`
+	// Unconfirmed says that the name may exist despite the refusal, because the catalog has not answered.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
 // Lost names a structure, and the index of its creation.
@@ -195,6 +202,8 @@ type Alteration struct {
 	Preferred   *string      `json:"preferred_data_center,omitempty"`
 
 	ReadDelay *time.Duration `json:"read_delay_ns,omitempty"`
+
+	VoterDataCenters *[]string `json:"voter_data_centers,omitempty"` // see AlterVoterList
 }
 
 // RepeatAlter ends the error of an alteration that may have taken effect in part.

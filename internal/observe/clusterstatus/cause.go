@@ -24,30 +24,50 @@ type Cause struct {
 
 // downNodes returns the Cause for the voting nodes that are down, or nil.
 func downNodes(nodes []Node, quorumLost bool) *Cause {
-	var down []string
+	var stopped []string
+	var succeeded []Node
 	names := UniqueNames(nodes)
 	for _, n := range nodes {
-		if n.State == Unreachable && n.IsDown() {
-			down = append(down, names.Of(n.ID))
+		switch {
+		case n.State != Unreachable || !n.IsDown():
+		case n.HasSuccessor(nodes):
+			succeeded = append(succeeded, n)
+		default:
+			stopped = append(stopped, names.Of(n.ID))
 		}
 	}
-	if len(down) == 0 {
+	if len(stopped)+len(succeeded) == 0 {
 		return nil
 	}
-	c := &Cause{Text: "Node " + down[0] + " is stopped or cut off.", Remedy: "Start or reconnect it."}
-	if len(down) > 1 {
-		list := strings.Join(down[:min(len(down), maxNamedNodes)], ", ")
-		if len(down) > maxNamedNodes {
-			list += ", …"
-		}
-		c.Text, c.Remedy = fmt.Sprintf("%d nodes are stopped or cut off: %s.", len(down), list), "Start or reconnect them."
-	}
+	first, second := stoppedNodes(stopped, quorumLost), changedDirectories(succeeded, quorumLost)
+	c := &Cause{Text: strings.TrimSpace(first.Text + " " + second.Text), Remedy: strings.TrimSpace(first.Remedy + " " + second.Remedy)}
 	if quorumLost {
 		c.Remedy += " Only if their disks are lost, see copycat recover -h."
-	} else {
+	}
+	return c
+}
+
+// stoppedNodes describes the nodes that are down and have no successor, if there are any.
+func stoppedNodes(labels []string, quorumLost bool) Cause {
+	if len(labels) == 0 {
+		return Cause{}
+	}
+	c := Cause{Text: "Node " + labels[0] + " is stopped or cut off.", Remedy: "Start or reconnect it."}
+	if len(labels) > 1 {
+		c = Cause{Text: fmt.Sprintf("%d nodes are stopped or cut off: %s.", len(labels), firstOf(labels, ", ")), Remedy: "Start or reconnect them."}
+	}
+	if !quorumLost {
 		c.Remedy += " If a node is permanently gone, first add a new node to replace it, and then run copycat remove-node."
 	}
 	return c
+}
+
+// firstOf joins the first maxNamedNodes items.
+func firstOf(items []string, separator string) string {
+	if len(items) > maxNamedNodes {
+		items = append(items[:maxNamedNodes:maxNamedNodes], "…")
+	}
+	return strings.Join(items, separator)
 }
 
 // otherCluster returns the Cause for a node whose peers look stopped because they belong to another cluster, or nil.

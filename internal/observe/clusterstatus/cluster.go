@@ -138,6 +138,8 @@ type Structure struct {
 	Inferred bool           `json:"inferred,omitempty"` // no replica reported: Members is a hint, Commits unknown
 	Waits    string         `json:"waits,omitempty"`
 	Level    *uint32        `json:"feature_level,omitempty"` // nil if no replica has reported it
+	// VoterDataCenters is the order of preference for the voters, if it has one. Waits says why that is not met.
+	VoterDataCenters []string `json:"voter_data_centers,omitempty"`
 	// DependsOn lists the data centers whose loss would cost the quorum.
 	DependsOn []string `json:"depends_on,omitempty"`
 	// Keys are those that it needs, a store with its shards. With KeysUnknown it may need others.

@@ -30,6 +30,7 @@ func FindOutage(nodes []Node, conditions []Condition) Outage {
 		o.isOtherCluster = true
 		return o
 	}
+	nodes = withoutReplaced(nodes, conditions)
 	running := make(map[string]bool)
 	for _, n := range nodes {
 		if n.State == Unreachable && n.IsDown() {
@@ -49,6 +50,25 @@ func FindOutage(nodes []Node, conditions []Condition) Outage {
 	return o
 }
 
+// withoutReplaced omits the nodes whose successors have taken over. Nodes from gossip have no count of their replicas,
+// so a node also stays if a condition misses its votes.
+func withoutReplaced(nodes []Node, conditions []Condition) []Node {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n Node) bool {
+		return n.isReplaced(nodes) && !slices.ContainsFunc(conditions, Outage{down: []string{n.ID}}.missesVotes)
+	})
+}
+
+// missesVotes reports whether a condition is about the votes of a node that is down.
+func (o Outage) missesVotes(c Condition) bool {
+	switch c.Kind {
+	case condition.VoterDown:
+		return slices.Contains(o.down, c.Peer)
+	case condition.NoQuorum, condition.GrowthBlocked:
+		return o.IsNamedIn(c.Cause)
+	}
+	return false
+}
+
 // IsNamedIn reports whether a message has the ID of a node that is down.
 func (o Outage) IsNamedIn(message string) bool {
 	return slices.ContainsFunc(o.down, func(node string) bool { return node != "" && strings.Contains(message, node) })
@@ -61,10 +81,6 @@ func (o Outage) Explains(c Condition) bool {
 	}
 	siteLost := len(o.Sites) > 0
 	switch c.Kind {
-	case condition.VoterDown:
-		return slices.Contains(o.down, c.Peer)
-	case condition.NoQuorum, condition.GrowthBlocked:
-		return o.IsNamedIn(c.Cause)
 	case condition.NoCatalog, condition.NoReplica:
 		return o.quorumLost || siteLost
 	case condition.StandbyBehind, condition.StandbyMissing:
@@ -76,5 +92,5 @@ func (o Outage) Explains(c Condition) bool {
 	case condition.ArchiveFailed:
 		return len(o.down) > 0 && c.Advises(reason.ArchiveQuorum)
 	}
-	return false
+	return o.missesVotes(c)
 }

@@ -61,6 +61,7 @@ type Replica struct {
 	NoStandby              string
 	Level                  uint32 // the feature level, if HasLevel
 	HasLevel               bool
+	VoterDataCenters       []string
 }
 
 // Members lists the members of a group in the order of their IDs. Every form of a structure's status begins with it.

@@ -80,7 +80,7 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 		ID: view.Group.Structure.String(), Catalog: view.Group.Structure == m.Catalog,
 		Members: append([]Member{}, view.Members...), Commits: view.Commits, Quiesced: view.Quiesced, Waits: view.Waits,
 	}
-	s.Bytes, s.NoStandby = view.Bytes, view.NoStandby
+	s.Bytes, s.NoStandby, s.VoterDataCenters = view.Bytes, view.NoStandby, view.VoterDataCenters
 	s.StandbyMissing = view.Paired && !m.spansSites(view.Members)
 	if view.Paired && !s.StandbyMissing {
 		s.StandbyLag = new(view.StandbyLag.Seconds())

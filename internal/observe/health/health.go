@@ -60,6 +60,7 @@ type Facts struct {
 	Fork               *datadir.Fork
 	PromotedPeer       id.Node          // it has told of a promotion that this node has yet to follow
 	Expected           []gossip.Node    // Nodes with the lost ones, and without the removed ones
+	Succeeded          []id.Node        // those of Expected in whose place another data directory runs
 	Voters             []placement.Node // the live nodes that may vote
 	Preference         peers.Preference
 	Sites              sites.Risk

@@ -61,7 +61,17 @@ func (f *Facts) voterConditions() []Condition {
 	for _, o := range f.Nodes {
 		alive[o.ID] = o.Alive && !f.Probes[o.ID].silent()
 	}
-	return downVoters(slices.Values(f.Groups), alive)
+	found := downVoters(slices.Values(f.Groups), alive)
+	for i, c := range found {
+		if slices.ContainsFunc(f.Succeeded, func(node id.Node) bool { return node.String() == c.Peer }) {
+			found[i].Remedy = "that node's machine runs with another data directory; " + formerDirectoryRemedy(c.Peer)
+		}
+	}
+	return found
+}
+
+func formerDirectoryRemedy(node string) string {
+	return "check that each node has its volume mounted; if the former directory is permanently gone, end the wait with copycat remove-node -node " + node
 }
 
 // downVoters returns one condition for each node with missing voters, however many groups that affects.
@@ -108,6 +118,6 @@ func DelayedTakeOver(predecessor id.Node, replaceAfter time.Duration) Condition 
 		Kind: condition.VoterDown, Severity: condition.Critical, Peer: predecessor.String(),
 		Cause: fmt.Errorf("%w: this node runs in place of node %s, and takes over only after ReplaceAfter (%v), because another node has changed its data directory too",
 			fault.ErrUnderReplicated, predecessor, replaceAfter),
-		Remedy: "check that each node has its volume mounted; if the former directory is permanently gone, end the wait with copycat remove-node -node " + predecessor.String(),
+		Remedy: formerDirectoryRemedy(predecessor.String()),
 	}
 }

@@ -62,7 +62,7 @@ func reportedReplica(g *raftgroup.GroupStatus) clusterstatus.Replica {
 		Group: g.Group, ID: g.Replica, Term: g.Term, Applied: g.Applied, Commits: g.Commits, Bytes: g.Bytes, Waits: g.Waits,
 		Leads: g.IsLeader, Prepared: g.Role == raftgroup.RolePrepared, Quiesced: g.Quiet, Deleted: g.Deleted,
 		Stalled: g.Failed || g.DiskFull || g.Role == raftgroup.RoleAwaitingSnapshot, Members: clusterstatus.Members(g),
-		Level: g.FeatureLevel, HasLevel: len(g.Voters) > 0,
+		Level: g.FeatureLevel, HasLevel: len(g.Voters) > 0, VoterDataCenters: g.Options.VoterDataCenters,
 	}
 	if g.Keys != nil {
 		for _, key := range append(slices.Clone(g.Keys.Old), g.Keys.Active) {

@@ -31,6 +31,7 @@ func PrintCluster(out *display.Printer, c clusterstatus.Cluster, verbose bool) {
 	}
 	printDataCenters(out, c)
 	printClusterStructures(out, c, names, verbose)
+	printVoterLists(out, voterListsOfCluster(c), labelNodes(c.Nodes))
 	printEvents(out, c.Events, names)
 }
 

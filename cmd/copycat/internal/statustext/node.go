@@ -53,6 +53,7 @@ func printNode(out *display.Printer, all statusWithKeys, view clusterstatus.Clus
 	printConditions(out, unexplained, labels)
 	printPeers(out, s, upgradeMatters(view.Upgrade))
 	printReplicas(out, s, labels)
+	printVoterLists(out, voterListsOfNode(s), labels)
 	printNotes(out, s, labels, view.Cause != nil)
 	if view.Health != clusterstatus.Healthy {
 		out.Line("\ncopycat status -verbose shows every condition and replica.")
@@ -226,7 +227,8 @@ func notesOn(g nodestatus.Structure, labels nodeLabels, causeShown bool) (notes 
 	}
 	// The catalog asks for five voters, but three are enough. Those that are down are reported as that.
 	enoughVoters := g.Catalog && voters >= 3 && reason.CodeOf(g.Waits) == reason.TooFewNodes
-	if g.Waits != "" && !explained && !enoughVoters {
+	shownWithList := len(g.VoterDataCenters) > 0
+	if g.Waits != "" && !explained && !enoughVoters && !shownWithList {
 		notes = append(notes, "waits: "+labels.shorten(g.Waits))
 	}
 	if g.Joint {

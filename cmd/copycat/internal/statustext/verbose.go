@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -242,6 +243,9 @@ func printStructure(out *display.Printer, g nodestatus.Structure, alive int) {
 	}
 	if g.ReadDelay > 0 {
 		out.Line("  read delay %s", g.ReadDelay)
+	}
+	if len(g.VoterDataCenters) > 0 {
+		out.Line("  voters prefer %s", display.Printable(strings.Join(g.VoterDataCenters, ", ")))
 	}
 	if len(g.OldKeys) > 0 {
 		out.Line("  encrypted with key %d; old keys %v are still needed on nodes %v", g.Key, g.OldKeys, g.OldKeysOn)

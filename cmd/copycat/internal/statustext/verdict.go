@@ -83,7 +83,10 @@ func groupBy[T any](items []T, key func(T) string) (groups [][]T) {
 // GossipedNodes describes the nodes as one node sees them, without a survey.
 func GossipedNodes(s nodestatus.Status) (nodes []clusterstatus.Node) {
 	for _, n := range s.Nodes {
-		node := clusterstatus.Node{ID: n.NodeID, Name: n.Name, DataCenter: n.DataCenter, Address: n.Address, NonVoting: n.NonVoting, State: clusterstatus.Up}
+		node := clusterstatus.Node{
+			ID: n.NodeID, Name: n.Name, DataCenter: n.DataCenter, Address: n.Address,
+			NonVoting: n.NonVoting, Leaving: n.Leaving, Drained: n.Drained, State: clusterstatus.Up,
+		}
 		switch {
 		case n.Alive && !n.Silent:
 		case n.Leaving || n.NonVoting:
@@ -126,7 +129,7 @@ func viewFromNode(s nodestatus.Status, c clusterstatus.Cluster, surveyErr error)
 }
 
 // WithSurvey corrects a node's status by its survey. Gossip notices a stopped node seconds later than a survey
-// does, and forgets it after some minutes.
+// does, and forgets it after some minutes. Only a structure's leader knows why its list of data centers is not met.
 func WithSurvey(s nodestatus.Status, c clusterstatus.Cluster) nodestatus.Status {
 	s.Nodes = slices.Clone(s.Nodes)
 	silent := make(map[string]bool)
@@ -144,8 +147,15 @@ func WithSurvey(s nodestatus.Status, c clusterstatus.Cluster) nodestatus.Status 
 			Leaving: n.Leaving, NonVoting: n.NonVoting, Drained: n.Drained, Level: n.Level,
 		})
 	}
+	unmet := make(map[string]string)
+	for _, g := range c.Structures {
+		if len(g.VoterDataCenters) > 0 {
+			unmet[g.ID] = g.Waits
+		}
+	}
 	s.Structures = slices.Clone(s.Structures)
-	for i := range s.Structures {
+	for i, g := range s.Structures {
+		s.Structures[i].Waits = cmp.Or(g.Waits, unmet[g.ID])
 		members := slices.Clone(s.Structures[i].Members)
 		for j, m := range members {
 			members[j].Alive = m.Alive && !silent[m.NodeID]

@@ -83,7 +83,8 @@ func Resolve(text string, known map[id.Structure]catalog.Label) (Structure, erro
 	return Structure{}, unknown("structure", parsed.Name, all)
 }
 
-// Resolve finds a structure among those that this node knows, or else in the catalog.
+// Resolve finds a structure among those that this node knows, or else in the catalog. If the catalog does not answer,
+// the error for an unknown name is also catalog.ErrCatalogUnavailable.
 func (r *Registry) Resolve(ctx context.Context, text string) (Structure, error) {
 	known := r.Known()
 	if s, err := Resolve(text, known); err == nil && (s.Kind != "" || s.ID == catalog.ID) {
@@ -97,7 +98,7 @@ func (r *Registry) Resolve(ctx context.Context, text string) (Structure, error) 
 	}
 	s, err := Resolve(text, known)
 	if err != nil && listErr != nil {
-		err = fmt.Errorf("%w; this node may not know all names: %w", err, catalog.ErrCatalogUnavailable)
+		err = fmt.Errorf("%w; among the names that this node knows, %w", catalog.ErrCatalogUnavailable, err)
 	}
 	return s, err
 }

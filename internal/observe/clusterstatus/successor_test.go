@@ -1,0 +1,73 @@
+package clusterstatus
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/text/reason"
+)
+
+func TestCauseOfChangedDirectories(t *testing.T) {
+	up := func(name string) Node { return Node{ID: "new-" + name, Name: name, Address: name + ":1", State: Up} }
+	down := func(name string, replicas int) Node {
+		return Node{ID: "old-" + name, Name: name, Address: name + ":1", State: Unreachable, ReasonCode: reason.NodeDown, Replicas: replicas}
+	}
+	elsewhere, nonVoting := up("ann"), up("ann")
+	elsewhere.DataCenter, nonVoting.NonVoting = "bergen", true
+	const removeBob, addNode = "copycat remove-node -node old-bob DIR", "add a new node"
+	for name, test := range map[string]struct {
+		nodes     []Node
+		condition condition.Condition
+		says      []string // nil: there is no cause
+		omits     []string
+	}{
+		"replaced": {nodes: []Node{down("ann", 0), up("ann")}},
+		"waiting": {
+			nodes: []Node{down("ann", 0), up("ann"), down("bob", 2), up("bob")},
+			says:  []string{"Node bob", "ReplaceAfter", removeBob}, omits: []string{"ann", addNode},
+		},
+		"waiting, without a count of replicas": {
+			nodes:     []Node{down("ann", 0), up("ann"), down("bob", 0), up("bob")},
+			condition: condition.Condition{Kind: condition.VoterDown, Peer: "old-bob"},
+			says:      []string{removeBob}, omits: []string{"ann", addNode},
+		},
+		"beside a stopped node": {nodes: []Node{down("ann", 2), down("bob", 2), up("bob")}, says: []string{"Node ann is stopped", addNode, removeBob}},
+		"without a quorum": {
+			nodes:     []Node{down("ann", 2), up("ann"), down("bob", 2), up("bob")},
+			condition: condition.Condition{Kind: condition.NoQuorum, Cause: "old-ann and old-bob are down"},
+			says:      []string{"Nodes ann, bob", "newest first", "copycat recover"}, omits: []string{"remove-node"},
+		},
+		"another data center": {nodes: []Node{down("ann", 2), elsewhere}, says: []string{addNode}},
+		"no vote":             {nodes: []Node{down("ann", 2), nonVoting}, says: []string{addNode}},
+	} {
+		cause := FindOutage(test.nodes, []Condition{{Condition: test.condition}}).Cause
+		if (cause == nil) != (test.says == nil) {
+			t.Errorf("%s: the cause is %+v, want one with %q", name, cause, test.says)
+		}
+		if cause == nil {
+			continue
+		}
+		text := cause.Text + " " + cause.Remedy
+		for _, part := range test.says {
+			if !strings.Contains(text, part) {
+				t.Errorf("%s: %q lacks %q", name, text, part)
+			}
+		}
+		for _, part := range test.omits {
+			if strings.Contains(text, part) {
+				t.Errorf("%s: %q has %q", name, text, part)
+			}
+		}
+	}
+}
+
+func TestMergeOmitsAReplacedNode(t *testing.T) {
+	c := Merge(Survey{Peers: []Peer{
+		{Node: Node{ID: "old", Name: "ann", Address: "ann:1"}, Err: ErrDown},
+		{Node: Node{ID: "new", Name: "ann", Address: "ann:1"}, Report: &Report{}},
+	}})
+	if len(c.Nodes) != 1 || c.Nodes[0].ID != "new" || c.Cause != nil {
+		t.Errorf("the nodes are %+v, and the cause is %+v", c.Nodes, c.Cause)
+	}
+}
