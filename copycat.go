@@ -298,9 +298,9 @@ type CopyCat interface {
 	// in progress. The other nodes take the node for crashed, until it is back. One goroutine
 	// may stay for some seconds, which matters to tests that look for leaks: memberlist's last probe.
 	//
-	// It first ends the ready-made structures' loops (Consume, Election.Run and Lease.KeepAlive) within two seconds,
-	// as Leave does. Running handlers of Consume get the first second to finish before anything is cancelled. Their
-	// unfinished jobs and events are delivered again. Shutdown stops waiting for a loop whose structure has no quorum.
+	// It first gives the running handlers of Consume a second to finish, as Leave does. It then cancels the ready-made
+	// structures' loops (Consume, Election.Run and Lease.KeepAlive), and waits up to two seconds for them. Unfinished
+	// jobs and events are delivered again. Shutdown stops waiting for a loop whose structure has no quorum.
 	// It waits up to five more seconds for what the ready-made structures have promised to finish
 	// in the background, such as an Ack whose context had ended. It then refuses new calls of [Call], closes the
 	// sharded stores, and waits up to two seconds for those and for running call handlers. Then sessions with a TTL expire,

@@ -60,7 +60,7 @@ func (m TypedMachine[S, C, R]) Subscribe(ctx context.Context, cc CopyCat, id *ID
 		return nil, err
 	}
 	if sub != nil { // cc may be a mock
-		machine.newMaps.logTo(node.Logger(sub).With("structure", id.String()))
+		machine.newMaps.LogTo(node.Logger(sub).With("structure", id.String()))
 	}
 	return &Typed[S, C, R]{sub, machine}, nil
 }

@@ -27,7 +27,7 @@ type typedCopy[S, C, R any] struct {
 	stateShape, changeShape *roundtrip.Shape
 	dropped                 error // see ability.Dropper
 
-	newMaps newMapWarnings
+	newMaps roundtrip.NewMapWarnings
 }
 
 var _ ability.Dropper = (*typedCopy[int, int, int])(nil)
@@ -39,7 +39,7 @@ func newTypedCopy[S, C, R any](spec TypedMachine[S, C, R]) *typedCopy[S, C, R] {
 	spec.StateCodec, spec.ChangeCodec = cmp.Or(spec.StateCodec, DefaultCodec[S]()), cmp.Or(spec.ChangeCodec, DefaultCodec[C]())
 	m := &typedCopy[S, C, R]{spec: spec, state: spec.Initial(), initial: true}
 	if _, isJSON := spec.StateCodec.(JSONCodec[S]); isJSON {
-		m.spec.StateCodec, m.stateShape = roundtrip.NewStateCodec(spec.Initial, m.newMaps.add), roundtrip.ShapeOf[S]()
+		m.spec.StateCodec, m.stateShape = roundtrip.NewStateCodec(spec.Initial, m.newMaps.Add), roundtrip.ShapeOf[S]()
 	}
 	if _, isJSON := spec.ChangeCodec.(JSONCodec[C]); isJSON {
 		m.changeShape = roundtrip.ShapeOf[C]()

@@ -150,7 +150,7 @@ func (n *countingNetwork) Call(ctx context.Context, to id.Node, method uint16, r
 
 // TestAwaitedStructuresCostFewLookups: subscriptions wait for structures that are not deleted, but unreachable.
 func TestAwaitedStructuresCostFewLookups(t *testing.T) {
-	for awaited, want := range map[uint64]int64{1: 2, 1000: 60 * perSweep} {
+	for awaited, want := range map[uint64]int64{1: 6, 1000: 60 * perSweep} {
 		t.Run(fmt.Sprint(awaited), func(t *testing.T) {
 			trio(t, func(t *testing.T, _ *Service, _ *countingEngine, d *livesDirectory, holders []*Service, _ []*fakeEngine) {
 				d.set(Incarnation, holders[0].cfg.Node)
@@ -170,8 +170,8 @@ func TestAwaitedStructuresCostFewLookups(t *testing.T) {
 					}
 				})
 				time.Sleep(time.Minute)
-				if got := network.calls.Load(); got < int64(awaited) || got > want {
-					t.Errorf("%d lookups in a minute, want %d to %d", got, awaited, want)
+				if got := network.calls.Load(); got < max(int64(awaited), 5) || got > want { // a stale answer is checked again after Patience
+					t.Errorf("%d lookups in a minute, want %d to %d", got, max(awaited, 5), want)
 				}
 			})
 		})

@@ -51,10 +51,10 @@ func start(call func() error) (wait func() error) {
 // exitAfter is how long a test's exit function lets the loops run first.
 const exitAfter = 3 * time.Second
 
-// windDown is a handler that needs half a second to stop.
+// windDown is a handler that needs a second to stop.
 func windDown(ctx context.Context) {
 	<-ctx.Done()
-	time.Sleep(time.Second / 2)
+	time.Sleep(time.Second)
 }
 
 func expectClosed(t *testing.T, err error) {
@@ -182,7 +182,7 @@ func TestShutdownInsideAHandler(t *testing.T) {
 				cc := c.Node(0)
 				loop := open(t, cc)
 				handle := func(context.Context) error { cc.Shutdown(); return errOwn }
-				c.Within(3*time.Second, "the loop", func() {
+				c.Within(4*time.Second, "the loop", func() {
 					err := loop(t.Context(), handle)
 					expectClosed(t, err)
 					rig.Equal(t, errors.Is(err, errOwn), name != "queue") // a queue never returns a handler's error

@@ -104,6 +104,46 @@ func TestShutdownGivesAHandlerASecond(t *testing.T) {
 	}
 }
 
+// Programs for release 0.10 rely on these.
+func TestShutdownWaitsForASlowHandler(t *testing.T) {
+	const slow = 1500 * time.Millisecond
+	for name, handler := range map[string]struct {
+		run        func(ctx context.Context, cancel func()) error
+		unfinished int
+	}{
+		"it cleans up after its cancellation": {func(ctx context.Context, _ func()) error { <-ctx.Done(); time.Sleep(slow); return ctx.Err() }, 2},
+		"it ignores its context":              {func(context.Context, func()) error { time.Sleep(slow); return nil }, 1},
+		"it reads only the cause": {func(ctx context.Context, _ func()) error {
+			time.Sleep(slow)
+			_ = context.Cause(ctx)
+			return nil
+		}, 2},
+		"the program cancels it during Shutdown": {func(ctx context.Context, cancel func()) error {
+			time.AfterFunc(10*time.Millisecond, cancel)
+			<-ctx.Done()
+			return nil
+		}, 1},
+	} {
+		for _, kind := range []string{"queue", "event log"} {
+			t.Run(name+"/"+kind, func(t *testing.T) {
+				long.Medium(t)
+				trio(t, func(t *testing.T, c *virtual.Cluster) {
+					ctx, cancel := context.WithCancel(t.Context())
+					defer cancel()
+					work, running := consumers[kind](t, c.Node(1), c.Node(0)), make(chan struct{})
+					result := start(func() error {
+						return work.consume(ctx, func(ctx context.Context) error { close(running); return handler.run(ctx, cancel) })
+					})
+					<-running
+					c.Shutdown(1)
+					_ = result() // other tests check the error
+					rig.Equal(t, work.unfinished(), handler.unfinished)
+				})
+			})
+		}
+	}
+}
+
 func TestHandlerKeepsTheCallersDeadlineAndCancellation(t *testing.T) {
 	eachConsumer(t, func(t *testing.T, _ *virtual.Cluster, work consumer) {
 		deadline := time.Now().Add(time.Hour)

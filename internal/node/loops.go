@@ -10,11 +10,12 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// loopLimit is how long a node that stops waits for all loops together. A handler may ignore its context, or be the
-// caller of Shutdown. The commits that follow a handler are promised work, which has its own limit.
+// loopLimit is how long a node that stops waits for all loops together, once it has cancelled them. A handler may
+// ignore its context, or be the caller of Shutdown. The commits that follow a handler are promised work, which has its own limit.
 const loopLimit = 2 * time.Second
 
-// drainLimit is the first part of loopLimit, in which running handlers can finish without being cancelled.
+// drainLimit precedes loopLimit. In it, running handlers can finish without being cancelled. It takes nothing from
+// loopLimit, because released programs use that time to clean up.
 const drainLimit = time.Second
 
 // ErrExiting is the cause with which Shutdown and Leave cancel a loop. It matches ErrClosed.
@@ -78,16 +79,14 @@ func (n *Node) endLoops(ctx context.Context, probe *quorumProbe) map[Promiser]id
 			intakes = append(intakes, task)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, loopLimit)
-	defer cancel()
-	draining, stop := context.WithTimeout(ctx, drainLimit)
-	defer stop()
-	cancelAndWait(draining, probe, intakes)
-	cancelAndWait(ctx, probe, tasks)
+	cancelAndWait(ctx, drainLimit, probe, intakes)
+	cancelAndWait(ctx, loopLimit, probe, tasks)
 	return structures
 }
 
-func cancelAndWait(ctx context.Context, probe *quorumProbe, loops []*farewell) {
+func cancelAndWait(ctx context.Context, limit time.Duration, probe *quorumProbe, loops []*farewell) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
 	for _, task := range loops {
 		task.cancel()
 	}

@@ -18,7 +18,7 @@ import (
 // stops. Without a quorum it waits three seconds for the resignation, which then continues in the background.
 //
 // The node's Shutdown and Leave stop Run as the end of ctx does, but wait only two seconds for lead. Running
-// handlers of a queue or an event log on the node can use the first of these before lead is cancelled.
+// handlers of a queue or an event log on the node get up to a second before lead is cancelled.
 // The error then matches structures.ErrClosed, or ctx's if that has ended too.
 func (e *Election[T]) Run(ctx context.Context, value T, lead func(context.Context, *Leadership[T]) error) error {
 	if lead == nil {

@@ -24,8 +24,9 @@ import (
 // A handler that gives up because ctx has ended must return an error, such as its context's.
 //
 // The node's Shutdown and Leave also stop Consume. A running handler gets one second to finish, and is then cancelled
-// and gets one more second to return. Consume's error matches structures.ErrClosed, or ctx's if that has ended too.
-// When the node or Consume itself has cancelled the handler, its event is delivered again whatever the handler returns.
+// and gets two more seconds to return. Consume's error matches structures.ErrClosed, or ctx's if that has ended too.
+// When the node or Consume itself has cancelled the handler, its event is delivered again whatever the handler returns,
+// unless the handler has never looked at its context.
 //
 // Consumers of one name do not exclude each other. To run one at a time, use a lock or an election.
 func (l *Log[T]) Consume(ctx context.Context, name string, handle func(context.Context, Event[T]) error) error {
@@ -64,6 +65,7 @@ func (l *Log[T]) consume(c *base.Consumer, name string, handle func(context.Cont
 	}
 
 	var failed error
+	work := c.ForHandler(c.Handlers)
 	ended := l.scan(c.Intake, from.offset, []copycat.ReadLevel{copycat.LocalRead}, true, func(r record) bool {
 		if c.IsStopping() {
 			return false
@@ -71,7 +73,7 @@ func (l *Log[T]) consume(c *base.Consumer, name string, handle func(context.Cont
 		p.advance(r.offset) // a new consumer must notice if retention drops this event before it has succeeded
 		value, err := l.values.Decode(r.value)
 		if err == nil {
-			err = handle(c.Handlers, Event[T]{r.offset, r.time(), value})
+			err = handle(work, Event[T]{r.offset, r.time(), value})
 		}
 		if err != nil {
 			failed = fmt.Errorf("offset %d: %w", r.offset, err)

@@ -38,8 +38,9 @@ var (
 // an error, such as its context's.
 //
 // The node's Shutdown and Leave also stop the taking. Running handlers get one second to finish, and are then cancelled
-// and get one more second to return. Consume's error matches structures.ErrClosed, or ctx's if that has ended too.
-// When the node or Consume itself has cancelled a handler, its item is released whatever the handler returns.
+// and get two more seconds to return. Consume's error matches structures.ErrClosed, or ctx's if that has ended too.
+// When the node or Consume itself has cancelled a handler, its item is released whatever the handler returns,
+// unless no handler has ever looked at its context.
 func (q *Queue[T]) Consume(ctx context.Context, workers int, handle func(context.Context, *Delivery[T]) error) error {
 	if handle == nil {
 		return q.handle.Wrap("consume", fmt.Errorf("%w: nil function", structures.ErrInvalid))
@@ -121,7 +122,7 @@ func (d *Delivery[T]) run(c *base.Consumer, handle func(context.Context, *Delive
 			}
 			result <- err
 		}()
-		if err = handle(ctx, d); err == nil && c.IsInterrupted() {
+		if err = handle(c.ForHandler(ctx), d); err == nil && c.IsInterrupted() {
 			err = errHandlerInterrupted
 		}
 	}()

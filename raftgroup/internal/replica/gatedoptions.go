@@ -45,6 +45,9 @@ func prepareAlter(g *Replica, c api.OptionsChange) (_ api.OptionsChange, ready b
 		switch {
 		case !gated.IsIn(c):
 		case !gated.IsSet(c.Options) && !gated.IsSet(g.state.Options):
+			if g.state.Term != g.rn.term() { // an earlier leader may have set it, in an entry that is not applied yet
+				return c, false, nil
+			}
 			c = gated.Omit(c)
 		case g.state.Level < gated.Level:
 			return c, false, optionsRaiseOf(g).level.raise(g, gated.Level)

@@ -186,7 +186,7 @@ func (ask Alter) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		reply(&grouppb.AlterResponse{Blockers: &grouppb.LevelBlockers{OldNodes: blocked.Nodes, UnknownNodes: blocked.Unknown}}, nil)
 		return
 	case !ready:
-		reply(nil, fmt.Errorf("group %s: %w: its feature level is being raised", g.key, api.ErrBusy))
+		reply(nil, fmt.Errorf("group %s: %w: its feature level is being raised, or its leader is new", g.key, api.ErrBusy))
 		return
 	}
 	g.records.commitRecord(g, grouplog.KindOptions, func(nonce [16]byte) wire.ProtoMessage { return change.Encode(nonce) }, func(o grouplog.Outcome, err error) {

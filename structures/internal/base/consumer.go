@@ -2,6 +2,7 @@ package base
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/internal/node"
 )
@@ -15,6 +16,7 @@ type Consumer struct {
 	caller                   context.Context
 	untilExit                context.Context // Intake, but Abort does not end it
 	stopIntake, stopHandlers context.CancelCauseFunc
+	isWatched                atomic.Bool // some handler has asked its context whether it has ended
 }
 
 // Consume is Loop for a loop that calls a handler for each item of work.
@@ -41,9 +43,41 @@ func (c *Consumer) Abort(cause error) {
 // IsStopping reports whether either context has ended. The caller's cancellation reaches them in any order.
 func (c *Consumer) IsStopping() bool { return c.Intake.Err() != nil || c.Handlers.Err() != nil }
 
-// IsInterrupted reports whether Handlers has ended although the program has not asked for that. A handler's nil then
+// ForHandler returns the context to pass to a handler. ctx is Handlers, or a child of it.
+func (c *Consumer) ForHandler(ctx context.Context) context.Context {
+	return &watchedContext{ctx, &c.isWatched}
+}
+
+// watchedContext notes that somebody can learn of its end. Its children and context.Cause also call these methods.
+type watchedContext struct {
+	context.Context
+	isWatched *atomic.Bool
+}
+
+func (w *watchedContext) Done() <-chan struct{} {
+	w.isWatched.Store(true)
+	return w.Context.Done()
+}
+
+func (w *watchedContext) Err() error {
+	w.isWatched.Store(true)
+	return w.Context.Err()
+}
+
+// IsInterrupted reports whether a handler may have seen a cancellation that the program has not asked for. Its nil then
 // proves nothing, because a program that never cancels its handlers may return nil from work that it has given up.
-func (c *Consumer) IsInterrupted() bool { return c.Handlers.Err() != nil && !c.isEndedByCaller() }
+// Handlers that never look at their context have finished, unless they could see the exit in the caller's context.
+func (c *Consumer) IsInterrupted() bool {
+	switch {
+	case c.Handlers.Err() == nil:
+		return false
+	case Exiting(c.caller):
+		return true
+	case c.caller.Err() != nil && !Exiting(c.Handlers): // the program has cancelled the handler before the node did
+		return false
+	}
+	return c.isWatched.Load()
+}
 
 // isEndedByCaller excludes an exit that ends the caller's context, which can be that of an election's term.
 func (c *Consumer) isEndedByCaller() bool {

@@ -1,4 +1,4 @@
-package copycat
+package roundtrip
 
 import (
 	"log/slog"
@@ -6,15 +6,16 @@ import (
 	"sync"
 )
 
-// newMapWarnings logs once for each map that the restores of a subscription make. A program that rebuilds such a map
+// NewMapWarnings logs once for each map that the restores of a subscription make. A program that rebuilds such a map
 // when it is nil never finds it nil, and nothing else would show that. The zero value is ready.
-type newMapWarnings struct {
+type NewMapWarnings struct {
 	mu     sync.Mutex
 	log    *slog.Logger // nil until Subscribe has the subscription, which may restore before that
 	fields []string
 }
 
-func (w *newMapWarnings) add(field string) {
+// Add notes that a restore has made a map.
+func (w *NewMapWarnings) Add(field string) {
 	w.mu.Lock()
 	log, isNew := w.log, !slices.Contains(w.fields, field)
 	if isNew {
@@ -26,8 +27,8 @@ func (w *newMapWarnings) add(field string) {
 	}
 }
 
-// logTo logs the fields that were added so far, and sets the logger for later ones.
-func (w *newMapWarnings) logTo(log *slog.Logger) {
+// LogTo logs the fields that were added so far, and sets the logger for later ones.
+func (w *NewMapWarnings) LogTo(log *slog.Logger) {
 	w.mu.Lock()
 	earlier := slices.Clone(w.fields)
 	w.log = log

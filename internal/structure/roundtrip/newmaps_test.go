@@ -1,4 +1,4 @@
-package copycat
+package roundtrip
 
 import (
 	"log/slog"
@@ -7,12 +7,12 @@ import (
 )
 
 func TestEachNewMapIsLoggedOnce(t *testing.T) {
-	var warnings newMapWarnings
+	var warnings NewMapWarnings
 	var log strings.Builder
-	warnings.add("Early")
-	warnings.logTo(slog.New(slog.NewTextHandler(&log, nil)))
+	warnings.Add("Early")
+	warnings.LogTo(slog.New(slog.NewTextHandler(&log, nil)))
 	for _, field := range []string{"Early", "Late", "Late"} {
-		warnings.add(field)
+		warnings.Add(field)
 	}
 	for _, field := range []string{"Early", "Late"} {
 		if n := strings.Count(log.String(), "field="+field); n != 1 {
