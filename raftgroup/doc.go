@@ -32,7 +32,8 @@
 //   - Removal and recovery: host_offline.go, host_deletion.go, host_vacate.go, host_stopped.go,
 //     host_setaside.go, host_supersede.go, superseded.go, rebuild.go, host_rebuild.go, snapshot_audit.go.
 //   - Backup and restore: host_export.go, host_import.go, host_readlog.go. Copies outside a group: mirror.go.
-//   - Other hosts: host_rpc.go, host_peers.go, host_pings.go, host_handover.go, host_admin.go, host_time.go.
+//   - Other hosts: host_rpc.go, host_peers.go, host_pings.go, host_handover.go, host_admin.go, host_time.go,
+//     host_spares.go, host_gatedoptions.go.
 //   - Status and health: host_status.go, host_explain.go, host_health.go, host_healthserver.go,
 //     host_standby.go, inspect.go.
 //   - Balancing: host_balance.go, host_load.go.

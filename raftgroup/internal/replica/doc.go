@@ -38,6 +38,7 @@
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
 //   - delayState (readdelay.go): hiding committed entries for the read delay.
+//   - optionsRaise (gatedoptions.go): the feature level that the options need.
 //   - earlyCampaign and quietness: elections and quiescence.
 //   - heldNotices (turns.go): appends that are held back.
 //   - leaderContact (standing.go): whether the replica still belongs to its group.
