@@ -36,6 +36,9 @@
 // lost; options are altered, structures deleted (townevents.go, townfaults.go).
 // Nodes are lost for good only where every group keeps a majority; for a while, more.
 //
+// With Plan.Regions there are five or six data centers and thirty structures, most of
+// which list data centers for their voters (townlist.go).
+//
 // Beside all of the above it asserts, at each look, what townwish.go says: while
 // nothing changes, every group that has a majority becomes as wished within the
 // grace period and a stated time to catch up. And in the end (townend.go): the

@@ -34,6 +34,8 @@ type Plan struct {
 	// many there are at first, Groups how many structures (100), Faulty how long
 	// events go on (two hours), and Faults which of them happen.
 	Town bool
+	// Regions gives a town five or six data centers, and most of its structures a list of them (townlist.go).
+	Regions bool
 }
 
 // String is the plan as Parse reads it: for a command line.
@@ -53,6 +55,7 @@ func (p Plan) String() string {
 	add("skewed", p.Skewed, p.Skewed)
 	add("wan", p.WAN, p.WAN)
 	add("town", p.Town, p.Town)
+	add("regions", p.Regions, p.Regions)
 	if p.Faults != nil {
 		numbers := make([]string, len(p.Faults))
 		for i, f := range p.Faults {
@@ -92,6 +95,8 @@ func Parse(text string) (Plan, error) {
 			p.WAN, err = strconv.ParseBool(value)
 		case "town":
 			p.Town, err = strconv.ParseBool(value)
+		case "regions":
+			p.Regions, err = strconv.ParseBool(value)
 		case "faults":
 			p.Faults = []int{}
 			for number := range strings.SplitSeq(value, "+") {

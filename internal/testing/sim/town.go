@@ -13,7 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/wal"
 )
 
-// town is a run of hours: some ten nodes in three or four data centers, and a
+// town is a run of hours: some ten nodes in three to six data centers, and a
 // hundred structures that are born by the catalog, changed now and then, and
 // quiet most of the time, while nodes join, leave, die and come back, and data
 // centers are lost (townevents.go). Placement and healing are the production
@@ -33,6 +33,7 @@ type town struct {
 	left    time.Time                   // when a node left last
 	open    []*ongoing
 	life    TownFigures
+	lists   listWatch
 	over    bool // nothing happens any more
 	idle    bool // programs propose nothing new
 }
@@ -71,6 +72,8 @@ type TownFigures struct {
 	Longest   time.Duration // until all was as wished, from when the world stood still
 	Slowest   time.Duration // leave
 	Settled   int           // times that it was
+	Listed    int           // structures that have a list of data centers in the end
+	ListMoves int           // votes of such structures that moved without having to
 
 	first    map[id.Group]time.Time             // when groups were first seen
 	amiss    map[id.Group]time.Time             // since when something that must be well is not
@@ -80,7 +83,7 @@ type TownFigures struct {
 	seen     time.Time // what was steady at the last look
 	looked   time.Time
 	finished bool
-	voters   map[id.Group]electorate // as of the newest membership that was seen
+	voters   map[id.Group]raftgroup.GroupStatus // as of the newest membership that was seen
 }
 
 const (
@@ -93,13 +96,18 @@ const (
 )
 
 func newTown(s *Sim) *town {
-	return &town{Sim: s, delays: make(map[[2]string]time.Duration), cuts: make(map[[2]int]int), life: TownFigures{
-		first: make(map[id.Group]time.Time), amiss: make(map[id.Group]time.Time), newest: make(map[id.Group]raftgroup.GroupStatus), voters: make(map[id.Group]electorate)}}
+	lists := listWatch{givenUp: make(map[id.Group][]id.Replica), restricted: make(map[id.Group]time.Time)}
+	return &town{Sim: s, lists: lists, delays: make(map[[2]string]time.Duration), cuts: make(map[[2]int]int), life: TownFigures{
+		first: make(map[id.Group]time.Time), amiss: make(map[id.Group]time.Time), newest: make(map[id.Group]raftgroup.GroupStatus), voters: make(map[id.Group]raftgroup.GroupStatus)}}
 }
 
 // found makes the first node, and the catalog on it.
 func (t *town) found() error {
-	for i := range 3 + t.rng.IntN(2) {
+	centers, groups := 3, 100
+	if t.plan.Regions {
+		centers, groups = 5, regionGroups
+	}
+	for i := range centers + t.rng.IntN(2) {
 		t.centers = append(t.centers, fmt.Sprintf("dc%d", i+1))
 	}
 	for _, a := range t.centers {
@@ -116,7 +124,6 @@ func (t *town) found() error {
 	if err := t.foundCatalog(); err != nil {
 		return err
 	}
-	groups := 100
 	if t.plan.Groups != 0 {
 		groups = t.plan.Groups
 	}
@@ -143,6 +150,9 @@ func (t *town) wishes() raftgroup.Options {
 		o.PinnedDataCenters = []string{t.centers[0], t.centers[1]}
 	case x < 33:
 		o.PreferredDataCenter = t.centers[t.rng.IntN(len(t.centers))]
+	}
+	if t.plan.Regions {
+		return t.withList(o)
 	}
 	return o
 }
@@ -173,6 +183,7 @@ func (t *town) configure(n *node, cfg *raftgroup.Config) {
 			t.life.Moves++
 		case raftgroup.EventReplicaLost:
 			t.life.Lost++
+			t.lists.givenUp[e.Group] = append(t.lists.givenUp[e.Group], e.Replica)
 		}
 	}
 }
@@ -313,6 +324,9 @@ func usable(nodes []raftgroup.Node) (out []placement.Node) {
 func (t *town) run() (*Result, error) {
 	t.after(0, t.observe)
 	count := 9 + t.rng.IntN(4)
+	if t.plan.Regions {
+		count += 2
+	}
 	if t.plan.Nodes != 0 {
 		count = t.plan.Nodes
 	}

@@ -13,20 +13,28 @@ import (
 )
 
 var (
-	townSeeds = flag.Uint64("sim.towns", 1, "how many seeds of towns to run")
-	townTime  = flag.Duration("sim.town", long.Size(15*time.Minute, time.Hour), "how long each town lives, in its own time")
+	townSeeds   = flag.Uint64("sim.towns", 1, "how many seeds of towns to run")
+	regionSeeds = flag.Uint64("sim.regions", 1, "how many seeds of towns with five or six data centers to run")
+	townTime    = flag.Duration("sim.town", long.Size(15*time.Minute, time.Hour), "how long each town lives, in its own time")
 )
 
 // TestTown lives through hours of a town, and prints what happened. A seed that
 // fails is run again by: go test -tags system ./internal/testing/sim -run TestTown -sim.seed N -sim.towns 1
-// with the same -sim.town, and made smaller with -sim.shrink 20 in addition.
+// with the same -sim.town, and made smaller with -sim.shrink 20 in addition. For a plan with regions,
+// give -sim.towns 0 -sim.regions 1.
 func TestTown(t *testing.T) {
 	long.Only(t)
 	skipRaced(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	begin := time.Now()
-	for seed := *firstSeed; seed < *firstSeed+*townSeeds; seed++ {
-		p := Plan{Seed: seed, Town: true, Faulty: *townTime}
+	var plans []Plan
+	for i := range *townSeeds {
+		plans = append(plans, Plan{Seed: *firstSeed + i, Town: true, Faulty: *townTime})
+	}
+	for i := range *regionSeeds {
+		plans = append(plans, Plan{Seed: *firstSeed + i, Town: true, Regions: true, Faulty: *townTime})
+	}
+	for _, p := range plans {
 		r, err := Run(p, options())
 		if err := verdict(r, err); err != nil {
 			if r != nil {
@@ -35,12 +43,16 @@ func TestTown(t *testing.T) {
 			if *shrink > 0 {
 				shrunk(t, p, *shrink, options())
 			}
-			t.Fatalf("seed %d: %v", seed, err)
+			t.Errorf("%s: %v", p, err)
+			continue
 		}
-		t.Logf("seed %d, %s, %d steps: %d proposals, %d deliveries, %d births, %d deletions, %d snapshots; %s; balanced %+v; happened: %s",
-			seed, r.Virtual.Round(time.Second), r.Steps, r.Proposals, r.Commits, r.Births, r.Deaths, r.Stored, r.Town.String(), r.Balanced, sorted(r.Faults))
+		if p.Regions && r.Town.Listed == 0 {
+			t.Errorf("%s: no structure has a list", p)
+		}
+		t.Logf("%s, %s, %d steps: %d proposals, %d deliveries, %d births, %d deletions, %d snapshots; %s; balanced %+v; happened: %s",
+			p, r.Virtual.Round(time.Second), r.Steps, r.Proposals, r.Commits, r.Births, r.Deaths, r.Stored, r.Town.String(), r.Balanced, sorted(r.Faults))
 	}
-	t.Logf("%d towns in %s", *townSeeds, time.Since(begin).Round(time.Millisecond))
+	t.Logf("%d towns in %s", len(plans), time.Since(begin).Round(time.Millisecond))
 }
 
 // TestTownReplays lives through a small town twice: the same events, in the same

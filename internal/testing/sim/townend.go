@@ -39,6 +39,9 @@ func (t *town) end() error {
 		t.must(fmt.Errorf("%w: long after the last event: %s", errInvariant, why))
 		return nil
 	}
+	if t.plan.Regions {
+		t.checkStay()
+	}
 	for _, n := range t.nodes {
 		for _, sub := range n.subs {
 			sub.propose()
@@ -181,6 +184,6 @@ func (t *town) checkVacant(n *node) {
 
 // String prints the figures.
 func (f TownFigures) String() string {
-	return fmt.Sprintf("%d nodes in all, %d restarts, %d replicas lost, %d voters replaced, %d times as wished, after %s at most, the slowest leave took %s",
-		f.Nodes, f.Restarts, f.Lost, f.Moves, f.Settled, f.Longest.Round(time.Second), f.Slowest.Round(time.Second))
+	return fmt.Sprintf("%d nodes in all, %d restarts, %d replicas lost, %d voters replaced, %d times as wished, after %s at most, the slowest leave took %s, %d lists, %d moves with a list",
+		f.Nodes, f.Restarts, f.Lost, f.Moves, f.Settled, f.Longest.Round(time.Second), f.Slowest.Round(time.Second), f.Listed, f.ListMoves)
 }

@@ -110,12 +110,15 @@ func (t *town) happen(f fault) {
 		return
 	}
 	rng := rand.New(rand.NewPCG(f.seed, uint64(f.number)))
-	sum := 0
-	for _, h := range happenings {
+	possible, sum := happenings, 0
+	if t.plan.Regions {
+		possible = slices.Concat(happenings, regionHappenings)
+	}
+	for _, h := range possible {
 		sum += h.weight
 	}
 	x := rng.IntN(sum)
-	for _, h := range happenings {
+	for _, h := range possible {
 		if x -= h.weight; x >= 0 {
 			continue
 		}

@@ -439,6 +439,9 @@ func (t *town) alters(p particulars) bool {
 		change := raftgroup.OptionsChange{Options: wish, Fields: []raftgroup.Option{
 			raftgroup.OptionVoters, raftgroup.OptionLearnersPerDataCenter, raftgroup.OptionPinnedDataCenters, raftgroup.OptionPreferredDataCenter,
 		}}
+		if t.plan.Regions {
+			change.Fields = append(change.Fields, raftgroup.OptionDataCenters, raftgroup.OptionVoterDataCenters)
+		}
 		st.options, done = wish, true // for the next birth; what holds is what the group's log says
 		n := who[0]
 		tasks{n}.Go(func() {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -142,7 +143,7 @@ func (t *town) judgeOn(g standing, side []*node) (whole, spread string) {
 	var nodes []placement.Node
 	for _, n := range side {
 		if n.well() {
-			nodes = append(nodes, placement.Node{ID: n.id, DataCenter: n.dc, Rack: n.rack, Capacity: 1})
+			nodes = append(nodes, n.placed())
 		}
 	}
 	most := opt
@@ -186,7 +187,7 @@ func (t *town) judgeOn(g standing, side []*node) (whole, spread string) {
 		spread = fmt.Sprintf("its voters could be spread further: %s, not %s", placement.SpreadOf(plan.Voters, nodes), placement.SpreadOf(voters, nodes))
 	}
 	if spread == "" {
-		spread = t.judgeLearners(g, nodes, allowed, voters)
+		spread = cmp.Or(t.judgeLearners(g, nodes, allowed, voters), t.judgeList(g, nodes, allowed, voters))
 	}
 	return "", spread
 }
@@ -362,12 +363,13 @@ func (t *town) seenBy(n *node) string {
 // never one of which the majority is gone for good.
 func (t *town) membership(s raftgroup.GroupStatus) {
 	before, known := t.life.voters[s.Group]
-	if known && s.Applied <= before.applied || s.Joint {
+	if known && s.Applied <= before.Applied || s.Joint {
 		return
 	}
 	count := len(s.Voters)
-	t.life.voters[s.Group] = electorate{applied: s.Applied, count: count}
-	if known && count == before.count {
+	t.life.voters[s.Group] = s
+	t.checkMove(before, s)
+	if known && count == len(before.Voters) {
 		return
 	}
 	left := 0
@@ -381,15 +383,9 @@ func (t *town) membership(s raftgroup.GroupStatus) {
 		t.broken("%s has %d voters as of %d", s.Group, count, s.Applied)
 	case left <= count/2:
 		t.broken("%s has %d voters as of %d, and %d of them are gone for good", s.Group, count, s.Applied, count-left)
-	case known && count < before.count && count < int(s.Options.Voters) && t.now.Sub(t.left) > time.Minute && !t.leaving():
-		t.broken("%s has %d voters as of %d, and had %d, while nobody left in order", s.Group, count, s.Applied, before.count)
+	case known && count < len(before.Voters) && count < int(s.Options.Voters) && t.now.Sub(t.left) > time.Minute && !t.leaving():
+		t.broken("%s has %d voters as of %d, and had %d, while nobody left in order", s.Group, count, s.Applied, len(before.Voters))
 	}
-}
-
-// electorate is how many voters a group has.
-type electorate struct {
-	applied uint64
-	count   int
 }
 
 // leaving reports whether a node leaves in order.
