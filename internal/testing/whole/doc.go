@@ -36,6 +36,9 @@
 //
 // TestBulk (bulk_test.go) has pods in every site, and a state whose snapshots the other sites skip. Its flag is whole.bulk.
 //
+// TestRegions (regions_test.go) has five or six data centers, lists of them for the voters, and regions that are cut off.
+// No move of a vote may cost spread, and the voters must end as listed and stay so. Its flag is whole.regions.
+//
 // TestDistantReads (reads_test.go) checks gets that overlap, or that a pod sends through the voter beside it. Its flag is whole.reads.
 //
 // TestStubProviders and TestLaggingReaders (channels_modes_test.go) check that channels lose no state and skip no change.

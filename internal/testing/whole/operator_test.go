@@ -33,6 +33,9 @@ var operations = map[string]operation{
 	"jobs":        runJob,
 }
 
+// regionOperations need a plan with regions, so newPlan draws none of them.
+var regionOperations = map[string]operation{"relist": relist, "region-loss": loseRegion}
+
 func (w *world) operate(ctx context.Context, name string, op operation) {
 	r := w.rand("operator " + name)
 	for round := 1; virtual.Sleep(ctx, virtual.Between(r, 2*second, min(18*second, w.length/2))); round++ {
@@ -60,7 +63,7 @@ func (c *client) anyWorkload() workload {
 }
 
 func alter(_ context.Context, c *client, _ int) {
-	name, dc := c.anyWorkload().name, dataCenter(c.r.IntN(dataCenters))
+	name, dc := c.anyWorkload().name, dataCenter(c.r.IntN(c.dataCenters()))
 	options := map[string]copycat.AllocationOption{
 		"3 voters": copycat.WithVoters(3), "5 voters": copycat.WithVoters(5),
 		"prefer " + dc: copycat.WithPreferredDataCenter(dc), "prefer none": copycat.WithPreferredDataCenter(""),
@@ -79,7 +82,7 @@ func setPrimary(_ context.Context, c *client, _ int) {
 }
 
 func drain(ctx context.Context, c *client, _ int) {
-	dc := dataCenter(c.r.IntN(dataCenters))
+	dc := dataCenter(c.r.IntN(c.dataCenters()))
 	_, _ = call(c, "drain "+dc, func(ctx context.Context) ([]nodestatus.Drained, error) {
 		ctx, target := c.c.Operator(ctx, c.p.Index)
 		return nodestatus.Drain.Call(ctx, target, nodestatus.DrainRequest{DataCenter: dc})

@@ -1,6 +1,7 @@
 package whole
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -68,12 +69,13 @@ const (
 
 // plan is what a seed has chosen.
 type plan struct {
-	seed   uint64
-	mode   mode
-	voters int // nodes that may vote
-	length time.Duration
-	gap    time.Duration // between two faults of one kind
-	on     map[string]bool
+	seed    uint64
+	mode    mode
+	voters  int // nodes that may vote
+	regions int // data centers, if the structures list some of them for their voters; otherwise 0
+	length  time.Duration
+	gap     time.Duration // between two faults of one kind
+	on      map[string]bool
 }
 
 func fixedPlan(seed uint64, voters int, length time.Duration, choices ...string) *plan {
@@ -164,14 +166,24 @@ func (p *plan) String() string {
 
 const dataCenters = 3
 
-func dataCenter(node int) string { return fmt.Sprint("dc", node%dataCenters) }
+func (p *plan) dataCenters() int { return cmp.Or(p.regions, dataCenters) }
+
+func dataCenter(number int) string { return fmt.Sprint("dc", number) }
+
+// replaceAfter is short among regions, so that votes move and return while the faults last.
+func (p *plan) replaceAfter() time.Duration {
+	if p.regions > 0 {
+		return virtual.Pick(p.rand("replace"), 5*second, 10*second)
+	}
+	return virtual.Pick(p.rand("replace"), 5*second, 15*second, time.Minute)
+}
 
 const fewestSnapshotEntries = 10
 
 func (p *plan) configure(node int, cfg *copycat.Config) {
 	cfg.NodeName, cfg.DataCenter = fmt.Sprint("n", node), p.dataCenter(node)
 	cfg.NonVoting = node >= p.voters && node < p.nodes()
-	cfg.ReplaceAfter = virtual.Pick(p.rand("replace"), 5*second, 15*second, time.Minute)
+	cfg.ReplaceAfter = p.replaceAfter()
 	cfg.SnapshotEntries = virtual.Pick[uint64](p.rand("snapshots"), fewestSnapshotEntries, 40, 200, 0)
 	if p.on["bulk"] || p.on["flood"] { // with a lower count, no snapshot is optional, and a flood takes hundreds
 		cfg.SnapshotEntries = 0
@@ -192,7 +204,7 @@ func (p *plan) latency(a, b int) time.Duration {
 	if p.dataCenter(a) == p.dataCenter(b) {
 		return 300 * time.Microsecond
 	}
-	return virtual.Between(p.rand(fmt.Sprint("latency ", (a+b)%dataCenters)), 15*ms, 50*ms)
+	return virtual.Between(p.rand(fmt.Sprint("latency ", (a+b)%p.dataCenters())), 15*ms, 50*ms)
 }
 
 func (p *plan) placement() []copycat.AllocationOption {
@@ -202,6 +214,9 @@ func (p *plan) placement() []copycat.AllocationOption {
 	}
 	if p.on["five-voters"] {
 		options = append(options, copycat.WithVoters(5))
+	}
+	if p.regions > 0 {
+		options = append(options, copycat.WithVoterDataCenters(p.drawList(p.rand("list"))...))
 	}
 	return options
 }

@@ -48,7 +48,7 @@ func (p *plan) dataCenter(node int) string {
 	if p.on["two-sites"] {
 		return dataCenter(node % 2)
 	}
-	return dataCenter(node)
+	return dataCenter(node % p.dataCenters())
 }
 
 func acrossSites(a, b int) bool { return a%2 != b%2 }

@@ -75,6 +75,13 @@ func (w *world) run() {
 		w.makePrimary(0)
 	}
 	running := w.deploy(programs)
+	if w.regions > 0 {
+		ctx, cancel := context.WithCancel(w.t.Context())
+		var watcher sync.WaitGroup
+		watcher.Go(func() { w.watchSpread(ctx) })
+		defer watcher.Wait()
+		defer cancel()
+	}
 	time.Sleep(virtual.Between(w.rand("warm-up"), second, 8*second))
 	w.disturb()
 	if w.on["two-sites"] {
@@ -90,6 +97,9 @@ func (w *world) run() {
 		if audit != nil && !w.t.Failed() {
 			audit(w.anyClient(w.rand("audit "+name), name+"-audit"))
 		}
+	}
+	if w.regions > 0 && !w.t.Failed() {
+		w.checkLists()
 	}
 	if w.on["settle"] && !w.t.Failed() {
 		w.awaitCleanup()
@@ -114,16 +124,18 @@ func (w *world) disturb() {
 	ctx, cancel := context.WithTimeout(w.t.Context(), w.length)
 	defer cancel()
 	var operators sync.WaitGroup
-	for name, operation := range operations {
-		if w.on[name] {
-			operators.Go(func() { w.operate(ctx, name, operation) })
+	for _, table := range []map[string]operation{operations, regionOperations} {
+		for name, operation := range table {
+			if w.on[name] {
+				operators.Go(func() { w.operate(ctx, name, operation) })
+			}
 		}
 	}
 	faults := slices.DeleteFunc(slices.Concat(virtual.Faults, virtual.Degradations, w.nodeChanges()), func(f virtual.Fault) bool { return !w.on[f.Name] })
 	context.AfterFunc(ctx, func() { w.calm.Store(true) })
 	w.c.Inject(virtual.Storm{Seed: w.seed, Length: w.length, Gap: w.gap, Faults: faults, Serial: w.mode != storm})
 	w.c.Within(10*time.Minute, "the operator", operators.Wait)
-	for dc := 0; dc < dataCenters && w.on["drain"]; dc++ { // some nodes were down at the time
+	for dc := 0; dc < w.dataCenters() && w.on["drain"]; dc++ { // some nodes were down at the time
 		w.anyClient(w.rand("undrain"), "operator").undrain(dataCenter(dc))
 	}
 }

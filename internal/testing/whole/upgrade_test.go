@@ -49,7 +49,7 @@ func steerUpgrade(_ context.Context, c *client, round int) {
 	}
 }
 
-// checkGate checks that only PutOnce and CommitOffset have raised structures, until an operator asks to finalize.
+// checkGate checks that only PutOnce, CommitOffset and lists of data centers have raised structures, until an operator asks to finalize.
 func (w *world) checkGate() {
 	for _, p := range w.c.Running() {
 		status := p.Node.Status()
@@ -60,7 +60,9 @@ func (w *world) checkGate() {
 			w.fail("upgrade", "it has become final on %s: %+v", p.Name, status.Upgrade)
 		}
 		for _, s := range status.Structures {
-			if s.FeatureLevel > status.Upgrade.FinalLevel && s.ID != *copycat.NamedID("queue") && s.ID != *copycat.NamedID("log") {
+			byList := w.regions > 0 && s.FeatureLevel > upgrade.LastGated
+			byCall := s.ID == *copycat.NamedID("queue") || s.ID == *copycat.NamedID("log")
+			if s.FeatureLevel > status.Upgrade.FinalLevel && !byList && !byCall {
 				w.fail("upgrade", "%q has level %d on %s, before the upgrade is final", s.Name, s.FeatureLevel, p.Name)
 			}
 		}
