@@ -60,3 +60,21 @@ func TestGrowthBlocked(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownDataCentersOfAList(t *testing.T) {
+	t.Parallel()
+	known := []string{"oslo", "rome"}
+	for name, c := range map[string]struct {
+		options raftgroup.Options
+		want    []string
+	}{
+		"all are known":      {raftgroup.Options{VoterDataCenters: []string{"Rome", "oslo"}}, nil},
+		"a late typo":        {raftgroup.Options{VoterDataCenters: []string{"oslo", "rome", "bern"}}, []string{"bern"}},
+		"beside pins":        {raftgroup.Options{PinnedDataCenters: []string{"oslo", "riga"}, VoterDataCenters: []string{"bern"}}, []string{"riga", "bern"}},
+		"preferred, as well": {raftgroup.Options{PreferredDataCenter: "bern", VoterDataCenters: []string{"Bern"}}, []string{"bern"}},
+	} {
+		if got := unknownDataCenters(c.options, known); !slices.Equal(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

@@ -50,18 +50,23 @@ func (v *View) Picker(ctx context.Context, s id.Structure, opt raftgroup.Options
 // listLevel is the feature level of Options.VoterDataCenters.
 const listLevel = 4
 
-// tooOldForList returns the nodes that could become first voters and would drop the options' list of data centers:
-// those of picked, and with too few of these also the nodes that are down.
+// tooOldForList returns the nodes that could become first voters and would drop the options' list of data centers.
 func (v *View) tooOldForList(opt raftgroup.Options, picked []id.Node) []id.Node {
 	if len(opt.VoterDataCenters) == 0 {
 		return nil
 	}
+	return belowListLevel(picked, v.DeferrableVoters(opt), v.FeatureLevel)
+}
+
+// belowListLevel returns the older ones of the picked nodes. If too few were picked, a deferrable node may get a voter
+// although it is down, so those count too.
+func belowListLevel(picked, deferrable []id.Node, levelOf func(id.Node) (level uint32, known bool)) []id.Node {
 	nodes := slices.Clone(picked)
 	if len(picked) < FirstVoters {
-		nodes = append(nodes, slices.DeleteFunc(v.DeferrableVoters(opt), func(n id.Node) bool { return slices.Contains(picked, n) })...)
+		nodes = append(nodes, slices.DeleteFunc(deferrable, func(n id.Node) bool { return slices.Contains(picked, n) })...)
 	}
 	return slices.DeleteFunc(nodes, func(node id.Node) bool {
-		level, known := v.FeatureLevel(node)
+		level, known := levelOf(node)
 		return !known || level >= listLevel
 	})
 }
