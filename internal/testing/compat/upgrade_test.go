@@ -27,13 +27,15 @@ import (
 )
 
 const (
+	// build is the level that this build advertises, and current the one to which its upgrade becomes final.
+	build   = raftgroup.FeatureLevel
 	current = upgrade.LastGated
 	earlier = current - 1
 	// settle is enough for a change to reach all nodes, and for their answer to do so.
 	settle = 5 * time.Second
 )
 
-// cluster was founded by the earlier release.
+// cluster was founded by an earlier release.
 type cluster struct {
 	*virtual.Cluster
 	t *testing.T
@@ -54,10 +56,13 @@ func (c *cluster) logged(text string) int {
 	return strings.Count(c.log.String(), text)
 }
 
-func run(t *testing.T, nodes int, test func(*testing.T, *cluster)) {
+func run(t *testing.T, nodes int, test func(*testing.T, *cluster)) { runFrom(t, earlier, nodes, test) }
+
+// runFrom has a release of some feature level found the cluster.
+func runFrom(t *testing.T, level uint32, nodes int, test func(*testing.T, *cluster)) {
 	t.Parallel()
 	c := new(cluster)
-	opt := virtual.Options{Nodes: nodes, LevelsBehind: raftgroup.FeatureLevel - earlier, Log: io.MultiWriter(c, t.Output()), Configure: func(i int, cfg *copycat.Config) { cfg.NonVoting = i > 2 }}
+	opt := virtual.Options{Nodes: nodes, LevelsBehind: build - level, Log: io.MultiWriter(c, t.Output()), Configure: func(i int, cfg *copycat.Config) { cfg.NonVoting = i > 2 }}
 	virtual.Run(t, opt, func(t *testing.T, v *virtual.Cluster) {
 		c.Cluster, c.t = v, t
 		test(t, c)
@@ -141,7 +146,7 @@ func TestUnchangedProgramStaysAtTheEarlierLevel(t *testing.T) {
 	long.Only(t)
 	run(t, 3, func(t *testing.T, c *cluster) {
 		ctx := t.Context()
-		c.restartAt(current, 0, 1, 2)
+		c.restartAt(build, 0, 1, 2)
 		set := rig.Must(specimen.Open(ctx, c.Node(0), time.Minute))(t)
 		level2 := rig.Must(specimen.OpenLevel2(ctx, c.Node(1), time.Minute, 1))(t)
 		store := rig.Must(sharded.Open[int](ctx, c.Node(2), "sessions", sharded.WithShards(1)))(t)
@@ -180,7 +185,7 @@ func TestUnchangedProgramStaysAtTheEarlierLevel(t *testing.T) {
 
 func TestNewerFeatureEndsTheRollback(t *testing.T) {
 	run(t, 1, func(t *testing.T, c *cluster) {
-		c.restartAt(current, 0)
+		c.restartAt(build, 0)
 		q := rig.Must(queue.Open[int](t.Context(), c.Node(0), "jobs"))(t)
 		rig.Must(q.PutOnce(t.Context(), "a", 1))(t)
 		rig.Must(q.PutOnce(t.Context(), "b", 1))(t)
@@ -200,22 +205,22 @@ func TestWeekBeginsWhenTheLastOlderNodeIsGone(t *testing.T) {
 	long.Only(t)
 	run(t, 3, func(t *testing.T, c *cluster) {
 		last := c.Node(2).Status().NodeID
-		c.restartAt(current, 0, 1)
+		c.restartAt(build, 0, 1)
 		c.expectRefusal(0, last)
 		c.Crash(2)
 		time.Sleep(time.Minute)
 		c.pass(2 * upgrade.Week)
 		rig.Equal(t, keepAlive(t, c.Node(0)), earlier)
-		c.restartAt(current, 0, 1) // gossip forgets the node that is down
+		c.restartAt(build, 0, 1) // gossip forgets the node that is down
 		c.expectRefusal(1, last)
 		rig.Equal(t, strings.Join(c.survey(0).Upgrade.WaitsFor, " "), last)
 
-		c.restartAt(current, 2)
+		c.restartAt(build, 2)
 		c.pass(upgrade.Week - time.Hour)
 		c.restartAt(earlier, 2)
-		c.restartAt(current, 2)
+		c.restartAt(build, 2)
 		c.pass(upgrade.Week - time.Hour)
-		c.restartAt(current, 0, 1, 2) // restarts do not restart the week
+		c.restartAt(build, 0, 1, 2) // restarts do not restart the week
 		c.expectFinal(earlier)
 		c.pass(time.Hour)
 		c.expectFinal(current)
@@ -226,7 +231,7 @@ func TestWeekBeginsWhenTheLastOlderNodeIsGone(t *testing.T) {
 func TestWeekNeedsEveryVotersClock(t *testing.T) {
 	long.Only(t)
 	run(t, 3, func(t *testing.T, c *cluster) {
-		c.restartAt(current, 0, 1, 2)
+		c.restartAt(build, 0, 1, 2)
 		c.StepClock(0, upgrade.Week)
 		c.StepClock(1, upgrade.Week)
 		time.Sleep(settle)
@@ -241,15 +246,15 @@ func TestWeekNeedsEveryVotersClock(t *testing.T) {
 func TestHoldSurvivesPartitionsAndCrashes(t *testing.T) {
 	long.Only(t)
 	run(t, 3, func(t *testing.T, c *cluster) {
-		c.restartAt(current, 0, 1, 2)
+		c.restartAt(build, 0, 1, 2)
 		c.Crash(0)
 		c.Crash(1)
 		rig.Is(t, copycat.HoldUpgrade(t.Context(), c.Node(2), true), nil)
 		c.Crash(2)
-		c.restartAt(current, 0, 1)
+		c.restartAt(build, 0, 1)
 		c.pass(2 * upgrade.Week) // only the node that is down knows of the hold
 		c.expectFinal(earlier)
-		c.restartAt(current, 2)
+		c.restartAt(build, 2)
 		c.pass(2 * upgrade.Week)
 		rig.Equal(t, c.Node(0).Status().Upgrade, copycat.UpgradeStatus{Open: true, FinalLevel: earlier, Held: true})
 
@@ -287,7 +292,7 @@ func TestNodesThatAreGoneDoNotBlock(t *testing.T) {
 	long.Only(t)
 	run(t, 4, func(t *testing.T, c *cluster) {
 		voter := c.Node(2).Status().NodeID
-		c.restartAt(current, 0, 1)
+		c.restartAt(build, 0, 1)
 		c.Kill(3) // a client
 		c.Crash(2)
 		time.Sleep(time.Minute)
@@ -311,7 +316,7 @@ func TestUnknownVoterBlocks(t *testing.T) {
 		for i := range 3 {
 			c.Crash(i)
 		}
-		c.restartAt(current, 0, 1)
+		c.restartAt(build, 0, 1)
 		c.pass(2 * upgrade.Week)
 		c.expectRefusal(0, last)
 		c.expectFinal(earlier)
