@@ -86,9 +86,7 @@ func replaceAndRollBack(t *testing.T, old string, level uint32) {
 		u.growStore(nodes[0])
 	}
 	u.expectRollbackLevel(nodes[0], level)
-	if _, err := nodestatus.ChangeUpgrade.Call(t.Context(), nodes[1].Dir, nodestatus.UpgradeChange{Finalize: true}); err != nil {
-		t.Fatal(err)
-	}
+	u.finalize(nodes[1])
 	u.growStore(nodes[2])
 	r.Wait(time.Minute, "the automatic raises", func() (bool, string) {
 		u.callLevel2(nodes[2], "keep alive")
@@ -174,6 +172,13 @@ func (u *upgrade) survey(n *Node) clusterstatus.Cluster {
 		u.t.Fatal(err)
 	}
 	return c
+}
+
+func (u *upgrade) finalize(n *Node) {
+	u.t.Helper()
+	if _, err := nodestatus.ChangeUpgrade.Call(u.t.Context(), n.Dir, nodestatus.UpgradeChange{Finalize: true}); err != nil {
+		u.t.Fatal(err)
+	}
 }
 
 func (u *upgrade) expectRollbackLevel(n *Node, level uint32) {

@@ -18,8 +18,8 @@ import (
 )
 
 // TestReleaseStructures uses every ready-made structure from each node, at each stage of an upgrade from
-// a release. The program uses nothing new, so the whole cluster is then rolled back. Snapshots are frequent,
-// so the versions load each other's, and compare their digests.
+// a release. The program uses nothing new, so the whole cluster is then rolled back: to a release of level 3 even after
+// the upgrade was finalized. Snapshots are frequent, so the versions load each other's, and compare their digests.
 func TestReleaseStructures(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
@@ -49,7 +49,14 @@ func upgradeAndRollBack(t *testing.T, old string, level int) {
 	u.call(nodes[2], "grow")
 	u.backUp(nodes[2])
 	u.restart(nodes[2], "")
+	if u.level3 { // no later level has an automatic raise
+		u.finalize(nodes[1])
+		u.call(nodes[1], "grow")
+	}
 	u.useFromEachNode()
+	if u.level3 {
+		u.expectRollbackLevel(nodes[0], uint32(level))
+	}
 
 	for _, n := range nodes {
 		u.restart(n, old)
