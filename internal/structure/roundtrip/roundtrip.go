@@ -2,6 +2,7 @@
 //
 // It decodes what it has encoded and compares the two. Fields tagged `json:"-"` are not compared. Neither
 // are types with an UnmarshalJSON or UnmarshalText method, which define their own equivalence, except as the keys of a state.
+// Under [SameData] it spares that work for a plain type, whose values JSON can alter only by replacing invalid UTF-8.
 //
 // It also handles JSON that another version of a type has written: see [Shape.Unknown] and [StateCodec].
 package roundtrip
@@ -42,6 +43,9 @@ func Marshal[T any](value T, rule Rule) ([]byte, error) {
 	data, err := json.Marshal(&value) // by address, which finds a MarshalJSON with a pointer receiver
 	if err != nil {
 		return nil, err
+	}
+	if rule == SameData && survives(reflect.TypeFor[T](), data) {
+		return data, nil
 	}
 	return verify(&value, data, rule)
 }
