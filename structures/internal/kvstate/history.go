@@ -36,12 +36,14 @@ const (
 // Event is one change of a key.
 type Event struct {
 	Kind          EventType
-	bytes         uint32 // of the key and the values; set by History.add
+	bytes         uint32 // of the key and the values; set by History.add unless the caller knows it
 	Revision      uint64
 	Key           string
 	Before, After Record
 	order         *keyOrder // of its revision, if it is the event number orderFrom in it; set by History.add
 }
+
+func eventBytes(key, before, after string) uint32 { return uint32(len(key) + len(before) + len(after)) }
 
 func (e *Event) size() uint64 { return uint64(e.bytes) }
 
@@ -66,7 +68,9 @@ func (h *History) add(e Event) {
 		// append would add a quarter, and so copy a full history four times while it is replaced once.
 		h.Events, h.dropped = append(make([]Event, 0, len(h.Events)*7/4+1), h.Events...), 0
 	}
-	e.bytes = uint32(len(e.Key) + len(e.Before.Value()) + len(e.After.Value()))
+	if e.bytes == 0 {
+		e.bytes = eventBytes(e.Key, e.Before.Value(), e.After.Value())
+	}
 	if h.measure(&e); h.newest.events == orderFrom {
 		e.order = &keyOrder{}
 	}

@@ -2,6 +2,7 @@ package kvstate
 
 import (
 	"maps"
+	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -14,7 +15,10 @@ type lookup struct {
 	peak     int              // the most cells since the maps were made
 
 	newest uint64 // the highest revision that the table has stored
-	cloned uint64 // newest at the time of the last clone
+	cloned uint64 // newest at the time of the last Table.Clone
+
+	lent      uint64       // newest at the time of the last Table.borrow
+	borrowers atomic.Int64 // that have not released their clones
 }
 
 func newLookup() *lookup { return &lookup{byHash: map[uint32]*cell{}, collided: map[string]*cell{}} }
@@ -37,8 +41,11 @@ func (l *lookup) getBytes(key []byte) *cell {
 	return l.collided[string(key)]
 }
 
-// mayBeShared reports whether a clone may have c. No record in a clone has a revision above l.cloned.
-func (l *lookup) mayBeShared(c *cell) bool { return c.record.Revision() <= l.cloned }
+// mayBeShared reports whether a clone that is still in use may have c. No record in a clone is newer than the clone.
+func (l *lookup) mayBeShared(c *cell) bool {
+	revision := c.record.Revision()
+	return revision <= l.cloned || revision <= l.lent && l.borrowers.Load() > 0
+}
 
 // set adds c, or replaces the cell that has its key.
 func (l *lookup) set(c *cell) {

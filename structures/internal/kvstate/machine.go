@@ -112,9 +112,7 @@ func (m *Machine) write(c copycat.Commit, cmd *kvpb.Command) Outcome {
 		}
 		switch key, old := m.Entries.intern(w.Key); w.Type {
 		case kvpb.Write_PUT:
-			r := NewRecord(metaAfter(old, revision, c, w), w.Value)
-			m.Insert(key, r)
-			m.Publish(Event{Kind: EventPut, Revision: revision, Key: key, Before: old, After: r})
+			m.put(&c, revision, key, old, w)
 			out.Previous = old
 		case kvpb.Write_DELETE:
 			out.Previous = m.remove(revision, key, EventDelete)
@@ -140,15 +138,31 @@ func (m *Machine) write(c copycat.Commit, cmd *kvpb.Command) Outcome {
 
 // removeSpan deletes the keys in a span, and returns their number.
 func (m *Machine) removeSpan(revision uint64, span Span) (deleted int) {
-	for key := range m.Entries.Clone().Ascend(span) {
+	entries, release := m.Entries.borrow()
+	defer release()
+	for key := range entries.Ascend(span) {
 		m.remove(revision, key, EventDelete)
 		deleted++
 	}
 	return deleted
 }
 
-// metaAfter returns the Meta of the record with which a put replaces old.
-func metaAfter(old Record, revision uint64, c copycat.Commit, w *kvpb.Write) Meta {
+// put replaces a key's record old, which may be Absent.
+func (m *Machine) put(c *copycat.Commit, revision uint64, key string, old Record, w *kvpb.Write) {
+	var before unpacked
+	if old != Absent {
+		before.unpack(old)
+		m.untrack(key, &before)
+	}
+	after := unpacked{Meta: metaAfter(&before, revision, c, w)}
+	after.pack(w.Value)
+	m.Entries.Set(key, after.record)
+	m.track(key, &after)
+	m.Publish(Event{Kind: EventPut, Revision: revision, Key: key, Before: old, After: after.record, bytes: eventBytes(key, before.value, after.value)})
+}
+
+// metaAfter returns the Meta of the record with which a put replaces last.
+func metaAfter(last *unpacked, revision uint64, c *copycat.Commit, w *kvpb.Write) Meta {
 	next := Meta{Revision: revision, Created: revision, Version: 1, Lease: w.Lease}
 	if w.Ttl > 0 {
 		next.Expires = c.Time.UnixNano() + w.Ttl
@@ -156,8 +170,7 @@ func metaAfter(old Record, revision uint64, c copycat.Commit, w *kvpb.Write) Met
 	if w.Session {
 		next.Session = c.Session
 	}
-	if old != Absent {
-		last := old.Meta()
+	if last.record != Absent {
 		next.Created, next.Version = last.Created, last.Version+1
 		if w.KeepTtl {
 			next.Expires, next.Session, next.Lease = last.Expires, last.Session, last.Lease
@@ -191,38 +204,41 @@ func (m *Machine) Publish(e Event) {
 
 // Insert stores a new record as it is, without an event.
 func (m *Machine) Insert(key string, r Record) {
+	var u unpacked
 	if old := m.Entries.Set(key, r); old != Absent {
-		m.untrack(key, old)
+		u.unpack(old)
+		m.untrack(key, &u)
 	}
-	m.track(key, r)
+	u.unpack(r)
+	m.track(key, &u)
 }
 
 // Extract removes a key without an event and returns its record, if any.
 func (m *Machine) Extract(key string) Record {
 	old := m.Entries.Delete(key)
 	if old != Absent {
-		m.untrack(key, old)
+		var u unpacked
+		u.unpack(old)
+		m.untrack(key, &u)
 	}
 	return old
 }
 
 // track adds an entry to the derived state.
-func (m *Machine) track(key string, r Record) {
-	meta, value := r.Unpack()
-	m.digest += r.digest(key)
-	m.bytes += entrySize(key, value)
-	m.deadlines.add(meta.Expires, key)
-	m.sessions.add(meta.Session, key)
-	m.Leases.keys.add(meta.Lease, key)
+func (m *Machine) track(key string, u *unpacked) {
+	m.digest += u.digest(key)
+	m.bytes += entrySize(key, u.value)
+	m.deadlines.add(u.Expires, key)
+	m.sessions.add(u.Session, key)
+	m.Leases.keys.add(u.Lease, key)
 }
 
-func (m *Machine) untrack(key string, r Record) {
-	meta, value := r.Unpack()
-	m.digest -= r.digest(key)
-	m.bytes -= entrySize(key, value)
-	m.deadlines.remove(meta.Expires, key)
-	m.sessions.remove(meta.Session, key)
-	m.Leases.keys.remove(meta.Lease, key)
+func (m *Machine) untrack(key string, u *unpacked) {
+	m.digest -= u.digest(key)
+	m.bytes -= entrySize(key, u.value)
+	m.deadlines.remove(u.Expires, key)
+	m.sessions.remove(u.Session, key)
+	m.Leases.keys.remove(u.Lease, key)
 }
 
 // Digest implements base.Machine.

@@ -25,7 +25,7 @@ import (
 //
 // The key is a separate string. All versions share it, and a caller that keeps a key does not pin a value.
 type Record struct {
-	data    unsafe.Pointer // set by NewRecord, and read by packed
+	data    unsafe.Pointer // set by pack, and read by packed
 	expires int64
 }
 
@@ -47,15 +47,29 @@ const (
 	cacheHashFrom = 1024
 )
 
+// unpacked is a record with its parts. A write unpacks each record once, and passes this on.
+type unpacked struct {
+	Meta
+	record     Record
+	cachedHash uint64
+	value      string // in the record's memory
+}
+
 // NewRecord copies value into a record.
 func NewRecord(m Meta, value []byte) Record {
-	var hash uint64
+	u := unpacked{Meta: m}
+	u.pack(value)
+	return u.record
+}
+
+// pack makes a record of u.Meta and a copy of value, and sets the other fields.
+func (u *unpacked) pack(value []byte) {
 	if len(value) >= cacheHashFrom {
-		hash = xxhash.Sum64(value)
+		u.cachedHash = xxhash.Sum64(value)
 	}
 	numbers := make([]byte, 0, packedNumbers*binary.MaxVarintLen64)
 	// Created is a difference, because revisions are large after a restore.
-	for _, n := range [packedNumbers]uint64{m.Revision, m.Revision - m.Created, m.Version, uint64(m.Session), m.Lease, hash} {
+	for _, n := range [packedNumbers]uint64{u.Revision, u.Revision - u.Created, u.Version, uint64(u.Session), u.Lease, u.cachedHash} {
 		numbers = binary.AppendUvarint(numbers, n)
 	}
 	length := binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen64), uint64(len(numbers)+len(value)))
@@ -64,7 +78,8 @@ func NewRecord(m Meta, value []byte) Record {
 	b.Write(length)
 	b.Write(numbers)
 	b.Write(value)
-	return Record{unsafe.Pointer(unsafe.StringData(b.String())), m.Expires}
+	data := b.String()
+	u.record, u.value = Record{unsafe.Pointer(unsafe.StringData(data)), u.Expires}, data[len(data)-len(value):]
 }
 
 // packed returns the bytes after the length, or "" for Absent.
@@ -73,8 +88,8 @@ func (r Record) packed() string {
 		return ""
 	}
 	const shortest = 1 + packedNumbers // every allocation has this many bytes, which hold any length below 2^49
-	length, rest := cutUvarint(unsafe.String((*byte)(r.data), shortest))
-	return unsafe.String((*byte)(unsafe.Add(r.data, shortest-len(rest))), length)
+	length, end := uvarintAt(unsafe.String((*byte)(r.data), shortest), 0)
+	return unsafe.String((*byte)(unsafe.Add(r.data, end)), length)
 }
 
 // withDeadline returns r with another Expires. It copies nothing.
@@ -82,45 +97,49 @@ func (r Record) withDeadline(expires int64) Record { return Record{r.data, expir
 
 // Unpack returns the record's parts without copying the value. Those of Absent are zero.
 func (r Record) Unpack() (_ Meta, value string) {
-	m, _, value := r.parts()
-	return m, value
+	var u unpacked
+	u.unpack(r)
+	return u.Meta, u.value
 }
 
-func (r Record) parts() (_ Meta, cachedHash uint64, value string) {
+// unpack sets all fields from r.
+func (u *unpacked) unpack(r Record) {
 	var n [packedNumbers]uint64
-	value = r.packed()
+	packed, at := r.packed(), 0
 	for i := range n {
-		n[i], value = cutUvarint(value)
+		n[i], at = uvarintAt(packed, at)
 	}
-	return Meta{Revision: n[0], Created: n[0] - n[1], Version: n[2], Expires: r.expires, Session: copycat.SessionID(n[3]), Lease: n[4]}, n[5], value
+	u.Revision, u.Created, u.Version, u.Session, u.Lease = n[0], n[0]-n[1], n[2], copycat.SessionID(n[3]), n[4]
+	u.Expires, u.record, u.cachedHash, u.value = r.expires, r, n[5], packed[at:]
 }
 
-func (r Record) digest(key string) base.Digest {
-	m, hash, value := r.parts()
+func (u *unpacked) digest(key string) base.Digest {
+	hash := u.cachedHash
 	if hash == 0 {
-		hash = xxhash.Sum64String(value)
+		hash = xxhash.Sum64String(u.value)
 	}
-	d := base.HashWithSum(key, hash, m.Revision, m.Created, m.Version, uint64(m.Expires), uint64(m.Session))
-	if m.Lease != 0 {
-		d += base.Hash(key, nil, m.Lease)
+	d := base.HashWithSum(key, hash, u.Revision, u.Created, u.Version, uint64(u.Expires), uint64(u.Session))
+	if u.Lease != 0 {
+		d += base.Hash(key, nil, u.Lease)
 	}
 	return d
 }
 
-// cutUvarint is binary.Uvarint for a string.
-func cutUvarint(s string) (n uint64, rest string) {
-	for i := range len(s) {
-		n |= uint64(s[i]&0x7f) << (7 * uint(i))
-		if s[i] < 0x80 {
-			return n, s[i+1:]
+// uvarintAt returns the varint at a position of s, and the position after it. At the end of s it returns 0.
+func uvarintAt(s string, at int) (n uint64, end int) {
+	for shift := uint(0); uint(at) < uint(len(s)); shift += 7 {
+		b := s[at]
+		n |= uint64(b&0x7f) << (shift % 64)
+		if at++; b < 0x80 {
+			break
 		}
 	}
-	return 0, ""
+	return n, at
 }
 
 // Revision returns the revision of the record's put, or 0 for Absent.
 func (r Record) Revision() uint64 {
-	revision, _ := cutUvarint(r.packed())
+	revision, _ := uvarintAt(r.packed(), 0)
 	return revision
 }
 
@@ -132,11 +151,11 @@ func (r Record) Meta() Meta {
 
 // Value returns the second result of Unpack.
 func (r Record) Value() string {
-	value := r.packed()
+	packed, at := r.packed(), 0
 	for range packedNumbers {
-		_, value = cutUvarint(value)
+		_, at = uvarintAt(packed, at)
 	}
-	return value
+	return packed[at:]
 }
 
 // Store fills e, except its key, and returns it. It copies the value into e's buffer. It returns nil for Absent.

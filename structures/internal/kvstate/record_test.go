@@ -36,8 +36,9 @@ func TestCachedHashLeavesTheDigestUnchanged(t *testing.T) {
 	for _, size := range []int{0, cacheHashFrom - 1, cacheHashFrom, 500_000} {
 		value := make([]byte, size)
 		r := NewRecord(Meta{Revision: 3, Created: 1, Version: 2}, value).withDeadline(9)
-		modelrig.Equal(t, r.digest("k"), base.Hash("k", value, 3, 1, 2, 9, 0))
-		_, hash, _ := r.parts()
-		modelrig.Equal(t, hash != 0, size >= cacheHashFrom)
+		var u unpacked
+		u.unpack(r)
+		modelrig.Equal(t, u.digest("k"), base.Hash("k", value, 3, 1, 2, 9, 0))
+		modelrig.Equal(t, u.cachedHash != 0, size >= cacheHashFrom)
 	}
 }

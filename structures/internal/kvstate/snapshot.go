@@ -11,7 +11,8 @@ import (
 
 // Capture implements base.Machine.
 func (m *Machine) Capture() func(*base.Writer) {
-	entries, events := m.Entries.Clone(), m.History.Events
+	entries, release := m.Entries.borrow()
+	events := m.History.Events
 	leases, fences, reserved := m.Leases.byID.Clone(), m.Fences.tree.Clone(), slices.Clone(m.reservations)
 	header := &kvpb.Header{
 		Leases: uint64(leases.Len()), Fences: uint64(fences.Len()), Reservations: uint64(len(reserved)),
@@ -20,6 +21,7 @@ func (m *Machine) Capture() func(*base.Writer) {
 		Gaps:      m.History.Gaps.Encode(),
 	}
 	return func(w *base.Writer) {
+		defer release() // also if the snapshot is abandoned
 		w.Write(header)
 		var entry, before, after kvpb.Entry
 		for key, r := range entries.Ascend(Span{}) {
