@@ -10,8 +10,8 @@ var (
 	ErrNotFound = errors.New("key not found")
 	// ErrConflict means that a key did not have the required revision. Nothing was changed. See [ConflictError].
 	ErrConflict = errors.New("revision conflict")
-	// ErrCompacted means that a watch needs events that are no longer retained, or has seen
-	// events that a restore, a recovery or a deletion has lost. See [CompactedError].
+	// ErrCompacted means that a watch or [Map.ViewAt] needs events that are no longer retained, or a
+	// revision that a restore, a recovery or a deletion has lost. See [CompactedError].
 	ErrCompacted = errors.New("revision is compacted")
 	// ErrFenced means that the map has seen a higher fencing token. Nothing was changed. See [FencedError].
 	ErrFenced = errors.New("fencing token is outdated")
@@ -52,10 +52,11 @@ func (e *FencedError) Error() string {
 // Unwrap returns [ErrFenced].
 func (e *FencedError) Unwrap() error { return ErrFenced }
 
-// CompactedError ends a watch that starts or falls behind the retained history. It matches [ErrCompacted].
+// CompactedError ends a watch that starts or falls behind the retained history, and refuses such a view.
+// It matches [ErrCompacted].
 type CompactedError struct {
-	Revision uint64 // the next revision that the watch needs
-	Oldest   uint64 // the oldest retained revision after it
+	Revision uint64 // the next revision that the watch needs, or the view's
+	Oldest   uint64 // the oldest revision after it that the same call accepts
 }
 
 // Error names both revisions.

@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
@@ -49,6 +50,21 @@ func (m *model) remove(revision uint64, kind EventType, doomed ...Entry[string])
 		delete(m.entries, e.Key)
 		m.revision, m.changes = revision, append(m.changes, change{kind: kind, revision: revision, before: e})
 	}
+}
+
+// at replays the changes up to a revision.
+func (m *model) at(revision uint64) entries {
+	then := entries{}
+	for _, c := range m.changes {
+		switch {
+		case c.revision > revision:
+		case c.kind == EventPut:
+			then[c.after.Key] = c.after
+		default:
+			delete(then, c.before.Key)
+		}
+	}
+	return then
 }
 
 func (m *model) write(c copycat.Commit, writes []*kvpb.Write) {
@@ -289,9 +305,17 @@ func (r *trial) compare() {
 		same(r.t, backward, r.model.entries.list(span))
 
 		events, err := since(m.state.History, m.state.Revision, from)
+		past, pastErr := m.entriesAt(from - 1)
 		if len(want) > modelHistory && from < r.model.revision {
 			wantError(r.t, err, ErrCompacted)
+			wantError(r.t, pastErr, ErrCompacted)
 			continue
+		}
+		if from-1 > r.model.revision {
+			wantError(r.t, pastErr, structures.ErrInvalid)
+		} else {
+			check(r.t, pastErr)
+			same(r.t, take(r.t, (&View[string]{m, past, from - 1}).Range(Span{}), all), r.model.at(from-1).list(Span{}))
 		}
 		var got []change
 		for _, e := range events {

@@ -6,6 +6,7 @@ import (
 	"hash/fnv"
 	"strings"
 
+	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
@@ -42,7 +43,7 @@ func mapWorkload(w *world) (program, audit func(*client)) {
 		}
 	}
 	program = func(c *client) {
-		loops := withCommands(c, mapCommands(&rs), register, putOnce, transfer, mirrorMap("map", func(c *client, e kv.Event[int64]) {
+		loops := withCommands(c, mapCommands(&rs), register, putOnce, transfer, viewPast, mirrorMap("map", func(c *client, e kv.Event[int64]) {
 			if strings.HasPrefix(e.Key, "own/") {
 				c.saw(e.New.Value, fmt.Sprint("map revision ", e.Revision))
 			}
@@ -90,6 +91,18 @@ func viewMap(c *client, m *intMap) {
 		reached(c, "map", revision, view.Revision())
 		checkAccounts(c, view, transfers)
 		contentOf(view).agree(c, "map", view.Revision())
+	}
+}
+
+// viewPast reads at or shortly before a revision that some client has reached, which this copy may still lack.
+func viewPast(c *client, m *intMap) {
+	revision := uint64(max(0, c.floor("map")-c.r.Int64N(5)))
+	view, err := call(c, fmt.Sprint("view at ", revision), func(ctx context.Context) (*kv.View[int64], error) { return m.ViewAt(ctx, revision) })
+	if err == nil {
+		contentOf(view).agree(c, "map", revision)
+		c.progress()
+	} else if is(err, structures.ErrInvalid) {
+		c.violated("missing revision", "%v", err)
 	}
 }
 

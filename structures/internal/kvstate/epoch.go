@@ -21,6 +21,14 @@ func (m *Machine) noteCall(c copycat.Commit) {
 	m.calls = append(m.calls, call{c.Position.Index(), m.Revision})
 }
 
+// SettledRevision returns the newest revision that no epoch can renumber.
+func (m *Machine) SettledRevision() uint64 {
+	if len(m.calls) > 0 {
+		return m.calls[0].revision
+	}
+	return m.Revision
+}
+
 // OnEpoch implements copycat.EpochObserver.
 func (m *Machine) OnEpoch(c copycat.Commit) { m.BeginEpoch(c.Epoch) }
 
