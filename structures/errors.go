@@ -11,9 +11,9 @@ import (
 const (
 	// MaxKeyBytes bounds a key or a name.
 	MaxKeyBytes = 4 << 10
-	// MaxValueBytes bounds an encoded value.
+	// MaxValueBytes bounds an encoded value. kv.WithMaxValueBytes and value.WithMaxValueBytes replace it.
 	MaxValueBytes = 1 << 20
-	// MaxCommandBytes bounds an encoded batch or transaction.
+	// MaxCommandBytes bounds an encoded batch or transaction, unless one value under a map's own limit needs more.
 	MaxCommandBytes = 4 << 20
 )
 

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
+	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
@@ -39,10 +42,33 @@ func (e keyEntry) String() string {
 
 // askKeys passes on the results of one request to a map or a sharded store.
 func askKeys(ctx context.Context, t *task, req inquiry.Request, yield func(inquiry.Row) error) error {
-	return t.ask(ctx, req, yield, kindMap, kindSharded)
+	s, err := t.open(ctx, kindMap, kindSharded)
+	if err != nil {
+		return err
+	}
+	if feature, ok := mapOnly[req.Op]; ok && s.kind != kindMap {
+		return fmt.Errorf("%w: %q is a sharded store, and only a map takes %s", structures.ErrInvalid, t.name, feature)
+	}
+	return s.ask(ctx, req, yield)
+}
+
+// mapOnly names what a sharded store lacks.
+var mapOnly = map[inquiry.Op]string{inquiry.GetAt: "-revision", inquiry.ListAt: "-revision", inquiry.PutLarge: "a value over 1 MiB"}
+
+// revisionFlag defines -revision, which turns req into the operation past.
+func (t *task) revisionFlag(req *inquiry.Request, past inquiry.Op) {
+	t.flags.Func("revision", "read a map as it was at this `revision`, which its history must still reach", func(text string) (err error) {
+		req.Op = past
+		if req.Number, err = strconv.ParseUint(text, 10, 64); err != nil {
+			return errors.New("want a revision such as 42")
+		}
+		return nil
+	})
 }
 
 func getKey(ctx context.Context, t *task) error {
+	req := inquiry.Request{Op: inquiry.Get}
+	t.revisionFlag(&req, inquiry.GetAt)
 	raw := t.flags.Bool("raw", false, "write the exact bytes of the value, to a file or a pipe")
 	absentCode := t.flags.Uint("absent-code", 1, "exit with this `code` if the key is absent, so that a script can tell that from a failure")
 	operands, err := t.parse(ctx, "MAP KEY", "Prints the value of a key in a map or a sharded store. The exit code is 1 if there is none, as for a failure.")
@@ -54,8 +80,9 @@ func getKey(ctx context.Context, t *task) error {
 	case *absentCode > maxExitCode:
 		return usageError(t.flags, fmt.Sprintf("-absent-code must be 0 to %d", maxExitCode))
 	}
-	e := keyEntry{Key: stored(operands[0])}
-	err = askKeys(ctx, t, inquiry.Request{Op: inquiry.Get, Key: operands[0]}, func(row inquiry.Row) error {
+	req.Key = operands[0]
+	e := keyEntry{Key: stored(req.Key)}
+	err = askKeys(ctx, t, req, func(row inquiry.Row) error {
 		e = newKeyEntry(row, true)
 		return nil
 	})
@@ -83,31 +110,40 @@ type written struct {
 
 func putKey(ctx context.Context, t *task) error {
 	ttl := t.flags.Duration("ttl", 0, "let the key expire after this `time`")
+	limit := t.flags.Int("max-value-bytes", structures.MaxValueBytes, "accept a value of up to this `number` of bytes; one over the default raises a map to feature level 4")
 	operands, err := t.parse(ctx, "MAP KEY VALUE", "Sets a key in a map or a sharded store. If VALUE is -, it comes from standard input.\n"+
 		"Write -- before a KEY or VALUE that begins with a dash.\n"+
 		"The bytes are stored as given. A program reads them as JSON, unless its values are strings or bytes, or it has a codec.")
 	if err != nil {
 		return err
 	}
-	key := operands[0]
-	value, err := t.value(operands[1])
-	if err != nil {
+	if *limit <= 0 || *limit > nodeconfig.MaxProposalCeiling {
+		return usageError(t.flags, fmt.Sprintf("-max-value-bytes must be 1 to %d", nodeconfig.MaxProposalCeiling))
+	}
+	req := inquiry.Request{Op: inquiry.Put, Key: operands[0], TTL: *ttl}
+	if req.Value, err = t.value(operands[1], *limit); errors.Is(err, structures.ErrTooLarge) {
+		return fmt.Errorf("%w; for a map, -max-value-bytes sets the limit", err)
+	} else if err != nil {
 		return err
 	}
-	return askKeys(ctx, t, inquiry.Request{Op: inquiry.Put, Key: key, Value: value, TTL: *ttl}, func(row inquiry.Row) error {
-		w := written{stored(key), row.Number, row.Existed}
+	if len(req.Value) > structures.MaxValueBytes {
+		req.Op, t.raising = inquiry.PutLarge, true
+	}
+	return askKeys(ctx, t, req, func(row inquiry.Row) error {
+		w := written{stored(req.Key), row.Number, row.Existed}
 		return emit(t, w, fmt.Sprintf("put %s at revision %d", w.Key, w.Revision))
 	})
 }
 
 // value reads standard input in place of the operand "-".
-func (t *task) value(operand string) (string, error) {
+func (t *task) value(operand string, limit int) (string, error) {
+	in := t.in
 	if operand != "-" {
-		return operand, nil
+		in = strings.NewReader(operand)
 	}
-	data, err := io.ReadAll(io.LimitReader(t.in, structures.MaxValueBytes+1))
-	if err == nil && len(data) > structures.MaxValueBytes {
-		err = fmt.Errorf("%w: a value has at most %d bytes", structures.ErrTooLarge, structures.MaxValueBytes)
+	data, err := io.ReadAll(io.LimitReader(in, int64(limit)+1))
+	if err == nil && len(data) > limit {
+		err = fmt.Errorf("%w: a value has at most %d bytes", structures.ErrTooLarge, limit)
 	}
 	return string(data), err
 }
@@ -176,6 +212,7 @@ var errEnough = errors.New("the limit is reached")
 func listKeys(ctx context.Context, t *task) error {
 	req := inquiry.Request{Op: inquiry.List}
 	t.flags.StringVar(&req.Key, "prefix", "", "only keys that start with this `text`")
+	t.revisionFlag(&req, inquiry.ListAt)
 	t.flags.BoolVar(&req.Values, "values", false, "also print the values")
 	t.flags.Uint64Var(&req.Limit, "limit", 0, "stop after this `number` of keys; 0 prints all")
 	if _, err := t.parse(ctx, "MAP", "Lists the keys of a map or a sharded store in order."); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
+	"github.com/copycat-replication/copycat/structures"
 )
 
 type deadLetter struct {
@@ -55,7 +56,7 @@ func enqueue(ctx context.Context, t *task) error {
 	if err != nil {
 		return err
 	}
-	value, err := t.value(operands[0])
+	value, err := t.value(operands[0], structures.MaxValueBytes)
 	if err != nil {
 		return err
 	}

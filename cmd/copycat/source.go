@@ -79,7 +79,7 @@ func (t *task) ask(ctx context.Context, req inquiry.Request, yield func(inquiry.
 
 func (s *source) load(ctx context.Context) error {
 	t := s.t
-	node := &mirror.Node{Dir: t.dir, Name: t.name, ID: t.structure.ID, Timeout: t.timeout, Keyring: t.keyring, Freeing: t.freeing}
+	node := &mirror.Node{Dir: t.dir, Name: t.name, ID: t.structure.ID, Timeout: t.timeout, Keyring: t.keyring, Freeing: t.freeing, Raise: t.raising}
 	err := t.loadCopy(ctx, node, s.kind)
 	if err == nil {
 		s.copy = node
@@ -113,7 +113,7 @@ func (s *source) step(ctx context.Context, req inquiry.Request, yield func(inqui
 			return "", err
 		}
 	}
-	if req.Writes() || req.Op == inquiry.Get { // the others also wait for the reader of their output
+	if req.Writes() || req.Op == inquiry.Get || req.Op == inquiry.GetAt { // the others also wait for the reader of their output
 		var cancel context.CancelFunc
 		ctx, cancel = s.t.step(ctx)
 		defer cancel()

@@ -35,6 +35,7 @@ type task struct {
 	keyringFile string
 	lastOmitted bool // a flag has taken the place of the last operand
 	freeing     bool // the command adds no data, so it may use the disk reserve
+	raising     bool // the user has asked for a change that needs a higher feature level
 
 	dir       string
 	structure names.Structure

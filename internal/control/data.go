@@ -58,6 +58,7 @@ func (d *data) awaitLocation(ctx context.Context, s id.Structure) (nodestatus.Lo
 func (d *data) locate(ctx context.Context, s id.Structure) (nodestatus.Location, error) {
 	n := d.node
 	at := nodestatus.Location{Cluster: n.Dir.Identity().Cluster, Group: id.Group{Structure: s}, Level: min(raftgroup.FeatureLevel, n.Upgrade().Final)}
+	at.MaxProposalBytes = n.MaxProposalBytes
 	if err := n.CheckID(&s); err != nil {
 		return at, err
 	}

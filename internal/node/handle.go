@@ -82,6 +82,14 @@ func ReadDelay(subscription handled, s *id.Structure) time.Duration {
 	return 0
 }
 
+// MaxProposalBytes returns that setting of a subscription's node, or 0 for a mock.
+func MaxProposalBytes(subscription handled) int {
+	if n := nodeOf(subscription); n != nil {
+		return n.MaxProposalBytes()
+	}
+	return 0
+}
+
 // LogTime is raftgroup.Host.LogTime on a subscription's node. A mock's has only the time of day.
 func LogTime(ctx context.Context, subscription handled, s *id.Structure) (now time.Time, hasLeader bool) {
 	if n := nodeOf(subscription); n != nil {

@@ -54,6 +54,9 @@ func (n *Node) Archiving() *archiving.Service { return n.archiving }
 // Contents lists the handles whose structures the metrics describe.
 func (n *Node) Contents() *metrics.Contents { return &n.meters.Contents }
 
+// MaxProposalBytes returns the size of the largest change that this node proposes.
+func (n *Node) MaxProposalBytes() int { return n.config.MaxProposalBytes }
+
 // Description says which node this is, and where.
 type Description struct {
 	datadir.Identity

@@ -16,24 +16,20 @@ func (s *store) answer(ctx context.Context, req inquiry.Request, yield func(inqu
 	var r Result[string]
 	var err error
 	switch req.Op {
-	case inquiry.Get:
-		e, err := m.Get(ctx, req.Key)
+	case inquiry.Get, inquiry.GetAt:
+		e, err := answerGet(ctx, m, req)
 		if errors.Is(err, ErrNotFound) {
 			return "", nil
 		} else if err != nil {
 			return "", err
 		}
 		return "", yield(rowOf(e))
-	case inquiry.List:
+	case inquiry.List, inquiry.ListAt:
 		return "", answerList(ctx, m, req, yield)
 	case inquiry.Watch:
 		return answerWatch(ctx, m, req, yield)
-	case inquiry.Put:
-		var opts []PutOption
-		if req.TTL != 0 {
-			opts = append(opts, WithTTL(req.TTL))
-		}
-		r, err = m.Put(ctx, req.Key, req.Value, opts...)
+	case inquiry.Put, inquiry.PutLarge:
+		r, err = answerPut(ctx, m, req)
 	case inquiry.DeletePrefix:
 		n, err := m.DeleteRange(ctx, Prefix(req.Key))
 		if err != nil {
@@ -56,10 +52,46 @@ func rowOf(e Entry[string]) inquiry.Row {
 	return inquiry.Row{Key: e.Key, Value: e.Value, Number: e.Revision, Time: e.Expires}
 }
 
+func answerGet(ctx context.Context, m *Map[string], req inquiry.Request) (Entry[string], error) {
+	if req.Op == inquiry.Get {
+		return m.Get(ctx, req.Key)
+	}
+	view, err := m.ViewAt(ctx, req.Number)
+	if err != nil {
+		return Entry[string]{}, err
+	}
+	return view.Get(req.Key)
+}
+
+// answerPut may change m's limit. The command has checked the value against its own.
+func answerPut(ctx context.Context, m *Map[string], req inquiry.Request) (Result[string], error) {
+	if req.Op == inquiry.PutLarge {
+		m.limit.Option = "-max-value-bytes"
+		m.limit.Choose(len(req.Value))
+		if err := m.handle.CheckLimit(m.limit); err != nil {
+			return Result[string]{}, m.handle.Wrap("put", err)
+		}
+		m.values = m.values.Within(m.limit)
+	}
+	var opts []PutOption
+	if req.TTL != 0 {
+		opts = append(opts, WithTTL(req.TTL))
+	}
+	return m.Put(ctx, req.Key, req.Value, opts...)
+}
+
 // answerList returns no cursor, so that a listing is of one revision.
 func answerList(ctx context.Context, m *Map[string], req inquiry.Request, yield func(inquiry.Row) error) error {
+	entries := m.Range(ctx, Prefix(req.Key))
+	if req.Op == inquiry.ListAt {
+		view, err := m.ViewAt(ctx, req.Number)
+		if err != nil {
+			return err
+		}
+		entries = view.Range(Prefix(req.Key))
+	}
 	var count uint64
-	for e, err := range m.Range(ctx, Prefix(req.Key)) {
+	for e, err := range entries {
 		if err != nil {
 			return err
 		}

@@ -9,8 +9,8 @@ import (
 )
 
 // Batch collects writes that take effect together, in order, or not at all. Commit reports the first
-// invalid argument, or that the batch has outgrown structures.MaxCommandBytes. Later writes are not copied.
-// A Batch is not safe for concurrent use.
+// invalid argument, or that the batch has outgrown structures.MaxCommandBytes, which [WithMaxValueBytes] can raise.
+// Later writes are not copied. A Batch is not safe for concurrent use.
 type Batch[T any] struct {
 	m    *Map[T]
 	cmd  kvpb.Command
@@ -19,7 +19,7 @@ type Batch[T any] struct {
 }
 
 // Batch returns an empty batch.
-func (m *Map[T]) Batch() *Batch[T] { return &Batch[T]{m: m} }
+func (m *Map[T]) Batch() *Batch[T] { return &Batch[T]{m: m, size: m.limit.Budget()} }
 
 // Put adds a put of a copy of value.
 func (b *Batch[T]) Put(key string, value T, opts ...PutOption) *Batch[T] {

@@ -21,12 +21,12 @@ type Map[T any] struct {
 // Open opens the named map, creating it if necessary, and returns once the local copy is current.
 // ctx bounds only this call.
 func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Map[T], error) {
-	o, invalid := base.ApplyOptions(options{base.Config{Format: format, Name: name}}, opts)
+	o, invalid := base.ApplyOptions(options{base.Config{Format: format, Name: name, Limit: base.Limit{Option: "kv.WithMaxValueBytes"}}}, opts)
 	values, err := base.NewValues[T](o.Codec)
 	if err = cmp.Or(invalid, err); err != nil {
 		return nil, fmt.Errorf("kv %q: open: %w", name, err)
 	}
-	m := &Map[T]{store: store{state: kvstate.NewMachine()}, values: values}
+	m := &Map[T]{store: store{state: kvstate.NewMachine(), limit: o.Limit}, values: values.Within(o.Limit)}
 	m.renewer = &renewer{store: &m.store}
 	if m.handle, err = base.Open(ctx, cc, o.Config, m.state); err != nil {
 		return nil, err

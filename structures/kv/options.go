@@ -27,6 +27,16 @@ func WithKeyring(ring *copycat.Keyring) Option { return base.WithKeyring[*option
 // WithCodec replaces copycat.DefaultCodec for this handle.
 func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*options](codec) }
 
+// WithMaxValueBytes sets the largest encoded value that this handle may write, in place of structures.MaxValueBytes.
+// Every handle reads values of any size. Open returns structures.ErrInvalid unless n is positive and at least
+// 16 KiB below Config.MaxProposalBytes. A batch or transaction may have the larger of structures.MaxCommandBytes
+// and one such value.
+//
+// The first value over structures.MaxValueBytes raises the map to feature level 4, or fails with a
+// *copycat.UpgradeError while a node is too old. A large value delays the map's other writes, and a few fill the
+// default history: see [Map.SetHistory].
+func WithMaxValueBytes(n int) Option { return base.WithMaxValueBytes[*options](n) }
+
 // WithSessionTTL sets how long keys put [WithSession] outlive this handle's process or connection: one
 // second or more. By default they stay until the cluster considers the node dead or the node restarts.
 func WithSessionTTL(ttl time.Duration) Option { return base.WithSessionTTL[*options](ttl) }

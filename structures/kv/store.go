@@ -17,6 +17,7 @@ type store struct {
 	handle  *base.Handle[kvstate.Outcome]
 	state   *kvstate.Machine // guarded by handle
 	renewer *renewer         // a pointer keeps Map comparable
+	limit   base.Limit
 }
 
 // commit applies a command, or returns why it was refused. It waits for reservations in its way.
@@ -38,12 +39,8 @@ func (s *store) commit(ctx context.Context, op string, cmd *kvpb.Command) (kvsta
 // returns an outcome that is not applied, with the ticket for the next attempt, unless it has to overtake.
 // Other refusals are errors.
 func (s *store) attempt(ctx context.Context, cmd *kvpb.Command) (kvstate.Outcome, error) {
-	version := base.V1
-	if needsV2(cmd) {
-		version = base.V2
-	}
 	began := time.Now()
-	out, err := s.handle.ProposeAs(ctx, version, cmd)
+	out, err := s.handle.ProposeWithin(ctx, s.limit, versionOf(cmd), cmd)
 	if err != nil || out.Applied {
 		return out, err
 	}
@@ -61,6 +58,18 @@ func (s *store) attempt(ctx context.Context, cmd *kvpb.Command) (kvstate.Outcome
 	default:
 		return out, structures.ErrInvalid
 	}
+}
+
+// versionOf returns the oldest format version that can express a command.
+func versionOf(cmd *kvpb.Command) byte {
+	version := base.V1
+	if needsV2(cmd) {
+		version = base.V2
+	}
+	for _, w := range cmd.Writes {
+		version = max(version, base.VersionFor(w.Value))
+	}
+	return version
 }
 
 // needsV2 reports whether format version 1 cannot express a command.

@@ -105,7 +105,7 @@ func (v *View[T]) nameDeleted(conflict *ConflictError, spans []*kvpb.SpanConditi
 
 // Txn is one attempt of a transaction. It is not safe for concurrent use. A failed Put or Delete aborts
 // the transaction even if the caller ignores the error. That includes the one with which its writes outgrow
-// structures.MaxCommandBytes.
+// structures.MaxCommandBytes, which [WithMaxValueBytes] can raise.
 type Txn[T any] struct {
 	view    *View[T]
 	entries kvstate.Table // the view plus the writes
@@ -119,7 +119,7 @@ type Txn[T any] struct {
 
 // prepare runs body and returns the command to commit, or nil if there is nothing to write.
 func prepare[T any](view *View[T], body func(*Txn[T]) error) (*kvpb.Command, error) {
-	tx := &Txn[T]{view: view, entries: view.entries.Clone(), keys: map[string]uint64{}, writes: map[string]*kvpb.Write{}}
+	tx := &Txn[T]{view: view, entries: view.entries.Clone(), keys: map[string]uint64{}, writes: map[string]*kvpb.Write{}, size: view.m.limit.Budget()}
 	defer func() { tx.err = errTxnEnded }()
 	if err := body(tx); err != nil {
 		return nil, err

@@ -18,11 +18,15 @@ var ErrOverflow = errors.New("counter overflow")
 // Counter is a handle on an int64 that starts at zero. It is safe for concurrent use.
 type Counter struct{ register register }
 
-// OpenCounter opens the named counter, and creates it if necessary. It does not accept WithCodec.
+// OpenCounter opens the named counter, and creates it if necessary. It accepts neither WithCodec nor
+// WithMaxValueBytes.
 func OpenCounter(ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Counter, error) {
 	o, _ := base.ApplyOptions(options{}, opts) // a nil option is skipped
 	if o.Codec != nil {
 		return nil, fmt.Errorf("counter: open: %w: a counter has no codec", structures.ErrInvalid)
+	}
+	if o.Limit.IsChosen() {
+		return nil, fmt.Errorf("counter: open: %w: a counter has no limit on values", structures.ErrInvalid)
 	}
 	r, err := openRegister(ctx, cc, base.Counter, name, o)
 	if err != nil {

@@ -27,8 +27,16 @@ type machine struct {
 func newMachine() *machine { return &machine{events: changes.NewStream[valuepb.State]()} }
 
 func (m *machine) Apply(c copycat.Commit, data []byte) result {
+	return m.apply(c, data, structures.MaxValueBytes)
+}
+
+func (m *machine) ApplyLarge(c copycat.Commit, data []byte) result {
+	return m.apply(c, data, base.MaxLargeValueBytes)
+}
+
+func (m *machine) apply(c copycat.Commit, data []byte, maxValueBytes int) result {
 	var cmd valuepb.Command
-	if cmd.Unmarshal(data) != nil || len(cmd.Value) > structures.MaxValueBytes {
+	if cmd.Unmarshal(data) != nil || len(cmd.Value) > maxValueBytes {
 		return result{m.state, structures.ErrInvalid}
 	}
 	old := m.state

@@ -18,5 +18,13 @@ func WithPlacement(placement ...copycat.AllocationOption) Option {
 // WithKeyring encrypts the value. See copycat.WithKeyring.
 func WithKeyring(ring *copycat.Keyring) Option { return base.WithKeyring[*options](ring) }
 
+// WithMaxValueBytes sets the largest encoded value that this handle may write, in place of structures.MaxValueBytes.
+// Every handle reads values of any size. Open returns structures.ErrInvalid unless n is positive and at least
+// 16 KiB below Config.MaxProposalBytes.
+//
+// The first value over structures.MaxValueBytes raises the structure to feature level 4, or fails with a
+// *copycat.UpgradeError while a node is too old.
+func WithMaxValueBytes(n int) Option { return base.WithMaxValueBytes[*options](n) }
+
 // WithCodec replaces copycat.DefaultCodec.
 func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*options](codec) }

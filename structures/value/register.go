@@ -14,6 +14,7 @@ import (
 type register struct {
 	*base.Handle[result]
 	machine *machine
+	limit   base.Limit
 }
 
 func openRegister(ctx context.Context, cc copycat.CopyCat, kind base.Kind, name string, o options) (register, error) {
@@ -21,7 +22,7 @@ func openRegister(ctx context.Context, cc copycat.CopyCat, kind base.Kind, name 
 	o.Format, o.Name = base.Format{Kind: kind, Version: formatVersion}, name
 	o.Subscribe = append(m.events.Options(), o.Subscribe...)
 	h, err := base.Open(ctx, cc, o.Config, m)
-	return register{h, m}, err
+	return register{h, m, o.Limit}, err
 }
 
 func (r register) get(ctx context.Context, level []copycat.ReadLevel) (state valuepb.State, err error) {
@@ -30,7 +31,7 @@ func (r register) get(ctx context.Context, level []copycat.ReadLevel) (state val
 }
 
 func (r register) change(ctx context.Context, op string, cmd valuepb.Command) (valuepb.State, error) {
-	result, err := r.Propose(ctx, &cmd)
+	result, err := r.ProposeWithin(ctx, r.limit, base.VersionFor(cmd.Value), &cmd)
 	return result.state, r.Wrap(op, cmp.Or(err, result.err))
 }
 

@@ -30,7 +30,7 @@ type Value[T any] struct {
 
 // Open opens the named value, and creates it if necessary.
 func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Value[T], error) {
-	o, _ := base.ApplyOptions(options{}, opts) // a nil option is skipped
+	o, _ := base.ApplyOptions(options{base.Config{Limit: base.Limit{Option: "value.WithMaxValueBytes"}}}, opts) // a nil option is skipped
 	values, err := base.NewValues[T](o.Codec)
 	if err != nil {
 		return nil, fmt.Errorf("value: open: %w", err)
@@ -39,7 +39,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if err != nil {
 		return nil, err
 	}
-	return &Value[T]{r, values}, nil
+	return &Value[T]{r, values.Within(o.Limit)}, nil
 }
 
 // Get reads the value, linearizably by default. With structures.ErrDecode the revision is still valid.

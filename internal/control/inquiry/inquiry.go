@@ -47,6 +47,14 @@ const (
 	Leader       Op = "leader" // no row: nobody leads
 )
 
+// Variants for a map. They are operations and not fields, because an older subscriber would ignore a field, and leaves
+// an unknown operation to the command's own copy.
+const (
+	GetAt    Op = "get at"    // with the revision in Number
+	ListAt   Op = "list at"   // likewise
+	PutLarge Op = "put large" // of a value over 1 MiB
+)
+
 // Request is one step of a data command.
 type Request struct {
 	Op     Op
@@ -63,7 +71,7 @@ type Request struct {
 
 // Writes reports whether the request changes the structure.
 func (r Request) Writes() bool {
-	return slices.Contains([]Op{Put, Delete, DeletePrefix, Break, Enqueue, Requeue, Discard}, r.Op)
+	return slices.Contains([]Op{Put, PutLarge, Delete, DeletePrefix, Break, Enqueue, Requeue, Discard}, r.Op)
 }
 
 func (r Request) waits() bool { return r.Follow && r.Cursor != "" }

@@ -14,6 +14,7 @@ import (
 
 const (
 	// maxAnswerBytes bounds the rows of one answer, each counted with rowBytes beside its key and value.
+	// A single row may be larger.
 	maxAnswerBytes, rowBytes = 4 << 20, 32
 	// maxIssued bounds a node's unused key records. The oldest one is dropped, and its client asks again.
 	maxIssued = 1024
@@ -146,7 +147,7 @@ func collect(ctx context.Context, f Answerer, req Request, wait time.Duration) (
 	size := 0
 	cursor, err := f(ctx, req, func(row Row) error {
 		switch size += len(row.Key) + len(row.Value) + rowBytes; {
-		case size > maxAnswerBytes:
+		case size > maxAnswerBytes && len(a.Rows) > 0:
 			return ErrFull
 		case !req.waits():
 		case size > maxAnswerBytes/2: // the Answerer may have to finish a revision

@@ -36,7 +36,7 @@ type Node struct {
 	ID       id.Structure     // that Name stands for
 	Timeout  time.Duration    // of each request, but not of a transfer
 	Freeing  bool             // the changes add no data, and may use the disk reserve
-	Raise    bool             // Open may raise the structure to the feature level that its kind needs
+	Raise    bool             // the structure may be raised to the feature level that its kind or a change needs
 	Create   string           // the kind as which Open creates the structure, which must not exist; empty: it must
 	MayExist bool             // Create accepts a structure that exists
 	Keyring  *copycat.Keyring // for the caller to pass to Open
@@ -263,6 +263,9 @@ func (s *Subscription) Position() copycat.Position {
 	defer s.mu.Unlock()
 	return s.replay.Position()
 }
+
+// MaxProposalBytes returns that setting of the node, or 0 if the node is too old to tell it.
+func (s *Subscription) MaxProposalBytes() int { return s.at.MaxProposalBytes }
 
 // DiskFull is nil: a mirror stores nothing.
 func (*Subscription) DiskFull() error { return nil }

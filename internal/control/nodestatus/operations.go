@@ -110,6 +110,8 @@ type Location struct {
 	Group   id.Group   `json:"group"`
 	Nodes   []id.Node  `json:"nodes"` // hints
 	Level   uint32     `json:"level"` // the feature level that is final, and that all live nodes support
+
+	MaxProposalBytes int `json:"max_proposal_bytes,omitzero"` // of the node that has answered; older ones omit it
 }
 
 // TailWait is short enough for a client to notice a dead node.

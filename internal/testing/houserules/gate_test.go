@@ -26,6 +26,9 @@ var ungated = map[string]string{
 	"structures/kv.renew":                "only after raise has passed the gate",
 	"structures/internal/shard.Version":  "a chunk holds keys only after replica.upgrade has passed the gate",
 
+	"structures/internal/base.VersionFor":   "only for a large value, which the program writes",
+	"structures/internal/base.applyVersion": "it only applies",
+
 	"structures/internal/base.RequireFor": "its callers name the version",
 	"structures/internal/base.open":       "it refuses newer versions",
 	"structures/internal/base.Upgraded":   "it is the gate",

@@ -12,6 +12,7 @@
 //
 // A command is written in version 1 unless it needs a later one ([Handle.ProposeAs]). A snapshot has the
 // newest version of the commands in it, so a structure that uses nothing new stays readable by older builds.
+// Version 4 differs only in that a map's or a value's command may carry a value over 1 MiB ([LargeApplier]).
 //
 // # Numbers
 //

@@ -49,7 +49,8 @@ const (
 	V1 byte = iota + 1
 	V2
 	V3
-	newestVersion = V3 // that this build reads
+	V4
+	newestVersion = V4 // that this build reads
 )
 
 // In returns the format of the kind's commands that need a version.
@@ -73,9 +74,11 @@ func (f Format) header() [headerBytes]byte {
 }
 
 // Command encodes a command in its envelope.
-func (f Format) Command(m Message) ([]byte, error) {
+func (f Format) Command(m Message) ([]byte, error) { return f.commandWithin(Limit{}, m) }
+
+func (f Format) commandWithin(l Limit, m Message) ([]byte, error) {
 	size := headerBytes + m.Size()
-	if err := CheckSize("command", size, structures.MaxCommandBytes); err != nil {
+	if err := CheckSize("command", size, l.commandBytes()); err != nil {
 		return nil, err
 	}
 	data, header := make([]byte, size), f.header()

@@ -47,7 +47,10 @@ func (h *handle) open(ctx context.Context, cc copycat.CopyCat, cfg Config, r *Re
 		return fmt.Errorf("%s: open: %w", cfg.Format.Kind, err)
 	}
 	h.Replica, h.name, h.ended = r, cfg.Name, make(chan struct{})
-	var err error
+	err := checkLimitEarly(cc, cfg.Limit)
+	if err != nil {
+		return h.Wrap("open", err)
+	}
 	if h.sub, err = subscribe(ctx, cc, cfg, h.Replica); err != nil {
 		return h.Wrap("open", explainDeletion(cc, cfg, err))
 	}
@@ -59,10 +62,11 @@ func (h *handle) open(ctx context.Context, cc copycat.CopyCat, cfg Config, r *Re
 	if _, own := h.sub.(*copycat.Subscription); own && copycat.IsStaleAllowed(ctx) {
 		cfg.Level = copycat.LocalRead
 	}
-	if err = h.Read(ctx, []copycat.ReadLevel{cfg.Level}, func() {}); err == nil {
-		if sub, ok := h.sub.(*copycat.Subscription); ok {
-			err = node.Label(sub, shardset.Label(cfg.Name, cfg.Format.Kind.String())) // after the read, which has checked the kind
-		}
+	if err = h.CheckLimit(cfg.Limit); err == nil {
+		err = h.Read(ctx, []copycat.ReadLevel{cfg.Level}, func() {})
+	}
+	if sub, ok := h.sub.(*copycat.Subscription); ok && err == nil {
+		err = node.Label(sub, shardset.Label(cfg.Name, cfg.Format.Kind.String())) // after the read, which has checked the kind
 	}
 	if err != nil {
 		_ = h.Close(ctx) // finishes in the background if ctx has ended
@@ -123,18 +127,23 @@ func (h *handle) Subscription() Subscription { return h.sub }
 // the error is nil or matches structures.ErrOutcomeUnknown. If the error also matches copycat.ErrNoResult,
 // the command is committed, typically inside a snapshot, and the state may tell its result.
 func (h *Handle[R]) Propose(ctx context.Context, command Message) (R, error) {
-	return h.result(h.propose(ctx, 0, h.format, command))
+	return h.result(h.propose(ctx, 0, V1, Limit{}, command))
 }
 
 // ProposeInSession is Propose for a command that commits in the given session or never. Zero means any.
 func (h *Handle[R]) ProposeInSession(ctx context.Context, session copycat.SessionID, command Message) (R, error) {
-	return h.result(h.propose(ctx, session, h.format, command))
+	return h.result(h.propose(ctx, session, V1, Limit{}, command))
 }
 
 // ProposeAs is Propose for a command that needs a format version. The first one above the handle's own raises the
 // structure's feature level, or fails with a *copycat.UpgradeError if a member is too old.
 func (h *Handle[R]) ProposeAs(ctx context.Context, version byte, command Message) (R, error) {
-	return h.result(h.proposeAs(ctx, version, command))
+	return h.result(h.propose(ctx, 0, version, Limit{}, command))
+}
+
+// ProposeWithin is ProposeAs for a command that may be as large as a limit allows.
+func (h *Handle[R]) ProposeWithin(ctx context.Context, l Limit, version byte, command Message) (R, error) {
+	return h.result(h.propose(ctx, 0, version, l, command))
 }
 
 // result returns what applyCommit has answered to a proposal.
@@ -146,15 +155,6 @@ func (h *Handle[R]) result(answer any, err error) (none R, _ error) {
 		return *result, nil
 	}
 	return none, fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, h.Err()) // the replica stopped before the command
-}
-
-func (h *handle) proposeAs(ctx context.Context, version byte, command Message) (answer any, err error) {
-	if version > h.format.Version {
-		if err := h.Require(ctx, version); err != nil {
-			return nil, err
-		}
-	}
-	return h.propose(ctx, 0, h.format.In(version), command)
 }
 
 // Require raises the structure's feature level to that of a format version.
@@ -183,8 +183,11 @@ func (h *handle) Upgraded(version byte) bool {
 	return h.sub.AvailableFeatureLevel() >= uint32(version)
 }
 
-func (h *handle) propose(ctx context.Context, session copycat.SessionID, format Format, command Message) (answer any, err error) {
-	data, err := format.Command(command)
+func (h *handle) propose(ctx context.Context, session copycat.SessionID, version byte, l Limit, command Message) (answer any, err error) {
+	data, err := h.format.In(version).commandWithin(l, command)
+	if err == nil && version > h.format.Version { // an oversized command raises nothing
+		err = h.Require(ctx, version)
+	}
 	if err != nil {
 		return nil, err
 	}

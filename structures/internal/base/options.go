@@ -17,6 +17,7 @@ type Config struct {
 	Subscribe  []copycat.SubscribeOption  // further options, such as a feed
 	Level      copycat.ReadLevel          // how current the machine is when Open returns
 	Codec      CodecOption                // for NewValues
+	Limit      Limit                      // for Values.Within and Handle.ProposeWithin
 }
 
 // ErrNilOption is the error of the calls that do not skip a nil option.
@@ -52,6 +53,11 @@ func WithKeyring[O configurable](ring *copycat.Keyring) func(O) {
 // WithSessionTTL sets Config.SessionTTL.
 func WithSessionTTL[O configurable](ttl time.Duration) func(O) {
 	return func(o O) { o.config().SessionTTL = ttl }
+}
+
+// WithMaxValueBytes chooses Config.Limit.
+func WithMaxValueBytes[O configurable](n int) func(O) {
+	return func(o O) { o.config().Limit.Choose(n) }
 }
 
 // WithCodec sets Config.Codec.

@@ -176,7 +176,7 @@ func applyCommit[R any](r *Replica, m Machine[R], c copycat.Commit, changes [][]
 			version, command, err := r.format.open(change)
 			if err == nil {
 				r.version = max(r.version, version)
-				values[i] = m.Apply(c, command)
+				values[i] = applyVersion(m, version, c, command)
 				results[i] = &values[i]
 			} else if errors.Is(err, structures.ErrNewerVersion) {
 				return err
@@ -187,6 +187,15 @@ func applyCommit[R any](r *Replica, m Machine[R], c copycat.Commit, changes [][]
 		return nil
 	})
 	return results
+}
+
+func applyVersion[R any](m Machine[R], version byte, c copycat.Commit, command []byte) R {
+	if version >= V4 {
+		if large, ok := m.(LargeApplier[R]); ok {
+			return large.ApplyLarge(c, command)
+		}
+	}
+	return m.Apply(c, command)
 }
 
 // Capture implements copycat.StateMachine.

@@ -12,8 +12,9 @@ import (
 	"slices"
 )
 
-// maxRecordBytes bounds one message of a snapshot, and so the memory that streaming needs.
-const maxRecordBytes = 16 << 20
+// maxRecordBytes bounds one message of a snapshot, and so the memory that streaming needs. The largest is a map's
+// event with two large values. Builds before format version 4 read 16 MiB, which no record without a large value exceeds.
+const maxRecordBytes = 2*MaxLargeValueBytes + commandOverhead
 
 // Writer streams the records of a snapshot. Its first error fails the snapshot.
 type Writer struct {
@@ -22,7 +23,7 @@ type Writer struct {
 	err error
 }
 
-// Write appends a record of at most 16 MiB. The caller may reuse m. From the first error on, Write does nothing
+// Write appends a record of at most maxRecordBytes. The caller may reuse m. From the first error on, Write does nothing
 // and returns false.
 func (w *Writer) Write(m Message) bool {
 	if w.err == nil {

@@ -33,6 +33,7 @@ type CodecOption interface{ valueType() reflect.Type }
 type Values[T any] struct {
 	codec  copycat.Codec[T]
 	custom bool
+	limit  Limit
 }
 
 func (Values[T]) valueType() reflect.Type { return reflect.TypeFor[T]() }
@@ -52,6 +53,12 @@ func NewValues[T any](option CodecOption) (Values[T], error) {
 	return v, nil
 }
 
+// Within returns v with another limit.
+func (v Values[T]) Within(l Limit) Values[T] {
+	v.limit = l
+	return v
+}
+
 // LeastSize returns a lower bound of a value's encoded size, without encoding it.
 func (v Values[T]) LeastSize(value T) int {
 	if !v.custom {
@@ -67,20 +74,20 @@ func (v Values[T]) LeastSize(value T) int {
 
 // Encode encodes value and checks its size.
 func (v Values[T]) Encode(value T) ([]byte, error) {
-	if err := CheckSize("value", v.LeastSize(value), structures.MaxValueBytes); err != nil {
+	if err := v.limit.checkValue(v.LeastSize(value)); err != nil {
 		return nil, err
 	}
 	data, err := v.codec.Encode(value)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", structures.ErrEncode, err)
 	}
-	return data, CheckSize("value", len(data), structures.MaxValueBytes)
+	return data, v.limit.checkValue(len(data))
 }
 
 // Lend is Encode for a result that is only read, and only until the caller returns value to its owner.
 func (v Values[T]) Lend(value T) ([]byte, error) {
 	if data, ok := any(&value).(*[]byte); ok && !v.custom {
-		return *data, CheckSize("value", len(*data), structures.MaxValueBytes)
+		return *data, v.limit.checkValue(len(*data))
 	}
 	return v.Encode(value)
 }

@@ -30,7 +30,7 @@ type Refusal struct {
 func (m *Machine) refuse(r Refusal) Outcome { return Outcome{Revision: m.Revision, Refusal: &r} }
 
 // malformed reports a write that no Map proposes. Any subscriber can append bytes to the log.
-func malformed(w *kvpb.Write) bool {
+func malformed(w *kvpb.Write, maxValueBytes int) bool {
 	if slices.ContainsFunc(w.Fences, func(f *kvpb.Fence) bool { return len(f.Name) > structures.MaxKeyBytes }) {
 		return true
 	}
@@ -38,16 +38,16 @@ func malformed(w *kvpb.Write) bool {
 	case kvpb.Write_DELETE, kvpb.Write_DELETE_RANGE, kvpb.Write_CHECK, kvpb.Write_DELETE_FENCE:
 		return false
 	case kvpb.Write_PUT, kvpb.Write_RENEW:
-		return len(w.Key) == 0 || len(w.Key) > structures.MaxKeyBytes || len(w.Value) > structures.MaxValueBytes ||
+		return len(w.Key) == 0 || len(w.Key) > structures.MaxKeyBytes || len(w.Value) > maxValueBytes ||
 			w.Ttl < 0 || w.Ttl > int64(MaxTTL)
 	}
 	return true
 }
 
 // permits checks the fences, leases and keys that writes depend on.
-func (m *Machine) permits(writes []*kvpb.Write) (Refusal, bool) {
+func (m *Machine) permits(writes []*kvpb.Write, maxValueBytes int) (Refusal, bool) {
 	for _, w := range writes {
-		if malformed(w) {
+		if malformed(w, maxValueBytes) {
 			return Refusal{Why: Malformed}, false
 		}
 		for _, f := range w.Fences {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
+	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 )
 
@@ -64,16 +65,29 @@ func NewMachine() *Machine {
 
 // Apply implements base.Machine.
 func (m *Machine) Apply(c copycat.Commit, command []byte) Outcome {
+	return m.apply(c, command, structures.MaxValueBytes)
+}
+
+// ApplyLarge implements base.LargeApplier.
+func (m *Machine) ApplyLarge(c copycat.Commit, command []byte) Outcome {
+	return m.apply(c, command, base.MaxLargeValueBytes)
+}
+
+func (m *Machine) apply(c copycat.Commit, command []byte, maxValueBytes int) Outcome {
 	defer m.decoder.release()
 	cmd, err := m.decoder.decode(command)
 	if err != nil {
 		return m.refuse(Refusal{Why: Malformed})
 	}
-	return m.Execute(c, cmd)
+	return m.execute(c, cmd, maxValueBytes)
 }
 
-// Execute applies a decoded command.
+// Execute is Apply for a decoded command.
 func (m *Machine) Execute(c copycat.Commit, cmd *kvpb.Command) Outcome {
+	return m.execute(c, cmd, structures.MaxValueBytes)
+}
+
+func (m *Machine) execute(c copycat.Commit, cmd *kvpb.Command, maxValueBytes int) Outcome {
 	m.calls = nil
 	switch {
 	case cmd.TrimThrough != 0:
@@ -84,7 +98,7 @@ func (m *Machine) Execute(c copycat.Commit, cmd *kvpb.Command) Outcome {
 	case cmd.Lease != nil:
 		return m.executeLease(c, cmd)
 	}
-	if refusal, ok := m.permits(cmd.Writes); !ok {
+	if refusal, ok := m.permits(cmd.Writes, maxValueBytes); !ok {
 		return m.refuse(refusal)
 	}
 	written := func(s Span) bool {

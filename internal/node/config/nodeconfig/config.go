@@ -67,7 +67,7 @@ const (
 	DefaultGossipPort  = 12983
 	defaultJoinTimeout = 30 * time.Second
 	DefaultPlace       = "default"
-	maxProposalCeiling = 32 << 20
+	MaxProposalCeiling = 32 << 20
 )
 
 // WithDefaults returns an independent copy with the defaults filled in.
@@ -127,7 +127,7 @@ func (c *Config) Validate() error {
 	check(c.ReplaceAfter > 0, "ReplaceAfter %s is not positive", c.ReplaceAfter)
 	check(c.SnapshotBandwidth >= minSnapshotBandwidth, "SnapshotBandwidth %d is less than %d bytes a second", c.SnapshotBandwidth, minSnapshotBandwidth)
 	check(c.ProposalTimeout >= 0, "ProposalTimeout %s is negative", c.ProposalTimeout)
-	check(c.MaxProposalBytes > 0 && c.MaxProposalBytes <= maxProposalCeiling, "MaxProposalBytes %d is not between 1 and %d", c.MaxProposalBytes, maxProposalCeiling)
+	check(c.MaxProposalBytes > 0 && c.MaxProposalBytes <= MaxProposalCeiling, "MaxProposalBytes %d is not between 1 and %d", c.MaxProposalBytes, MaxProposalCeiling)
 	check(c.MemoryBytes == 0 || c.MemoryBytes >= minMemoryBytes, "MemoryBytes %d is less than %d", c.MemoryBytes, minMemoryBytes)
 	check(c.WindowBytes > 0, "WindowBytes %d is not positive", c.WindowBytes)
 	check(len(c.Hostname) <= maxHostname, "Hostname has %d bytes, at most %d", len(c.Hostname), maxHostname)
