@@ -59,10 +59,8 @@ var mapOnly = map[inquiry.Op]string{inquiry.GetAt: "-revision", inquiry.ListAt: 
 func (t *task) revisionFlag(req *inquiry.Request, past inquiry.Op) {
 	t.flags.Func("revision", "read a map as it was at this `revision`, which its history must still reach", func(text string) (err error) {
 		req.Op = past
-		if req.Number, err = strconv.ParseUint(text, 10, 64); err != nil {
-			return errors.New("want a revision such as 42")
-		}
-		return nil
+		req.Number, err = strconv.ParseUint(text, 10, 64)
+		return err
 	})
 }
 

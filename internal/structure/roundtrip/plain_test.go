@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 type (
@@ -122,7 +124,8 @@ func (g generator) newValue(t reflect.Type) reflect.Value {
 func TestShortcutAcceptsOnlyWhatTheFullCheckAccepts(t *testing.T) {
 	g := generator{rand.New(rand.NewPCG(1, 0))}
 	var shortcuts, refusals int
-	for range 3000 {
+	types := long.Size(1000, 20_000)
+	for range types {
 		typ := g.newType(g.IntN(4))
 		for range 4 {
 			value, back := g.newValue(typ), reflect.New(typ)
@@ -141,7 +144,7 @@ func TestShortcutAcceptsOnlyWhatTheFullCheckAccepts(t *testing.T) {
 			}
 		}
 	}
-	if shortcuts < 3000 || refusals < 300 {
+	if shortcuts < types || refusals < types/10 {
 		t.Errorf("only %d shortcuts and %d refusals", shortcuts, refusals)
 	}
 }

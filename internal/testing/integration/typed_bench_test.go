@@ -4,6 +4,7 @@ package integration
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
 
 	"github.com/copycat-replication/copycat"
@@ -41,6 +42,19 @@ func BenchmarkTypedMachine(b *testing.B) {
 			_, err := typed.Propose(b.Context(), order(i))
 			check(b, err)
 		}
+	})
+	b.Run("callers=256", func(b *testing.B) {
+		typed, ctx := subscribe(b), b.Context()
+		b.SetParallelism(max(1, 256/runtime.GOMAXPROCS(0)))
+		b.ResetTimer()
+		b.RunParallel(func(pb *testing.PB) {
+			for i := 0; pb.Next(); i++ {
+				if _, err := typed.Propose(ctx, order(i)); err != nil {
+					b.Error(err)
+					return
+				}
+			}
+		})
 	})
 	b.Run("Replay100k", func(b *testing.B) {
 		writer := subscribe(b)

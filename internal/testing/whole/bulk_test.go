@@ -45,8 +45,16 @@ func TestBulk(t *testing.T) {
 	}
 }
 
-// The bulk map has 1.25 MiB.
-const bulkKeys, bulkValueBytes = 20, 64 << 10
+// The bulk map has 1.25 MiB, beside its large values.
+const bulkKeys, bulkValueBytes, largeValueBytes = 20, 64 << 10, 1<<20 + 1
+
+// bulkSize makes one value in 32 so large that it needs feature level 4.
+func bulkSize(v int64) int {
+	if v%32 == 31 {
+		return largeValueBytes
+	}
+	return bulkValueBytes
+}
 
 // bulkCodec pads a number with bytes that follow from it, and that do not compress.
 // It reports a changed value as ErrTampered, which fails the test in any call.
@@ -55,13 +63,13 @@ type bulkCodec struct{}
 func (bulkCodec) Encode(v int64) ([]byte, error) {
 	var seed [32]byte
 	binary.BigEndian.PutUint64(seed[:], uint64(v))
-	data := make([]byte, bulkValueBytes)
+	data := make([]byte, bulkSize(v))
 	_, err := rand.NewChaCha8(seed).Read(data[copy(data, seed[:8]):])
 	return data, err
 }
 
 func (b bulkCodec) Decode(data []byte) (int64, error) {
-	if len(data) != bulkValueBytes {
+	if len(data) < bulkValueBytes {
 		return 0, fmt.Errorf("%w: a value of %d bytes", copycat.ErrTampered, len(data))
 	}
 	v := int64(binary.BigEndian.Uint64(data))
@@ -74,7 +82,8 @@ func (b bulkCodec) Decode(data []byte) (int64, error) {
 
 func openBulk(c *client, name string) func(context.Context) (*intMap, error) {
 	return func(ctx context.Context) (*intMap, error) {
-		return kv.Open[int64](ctx, c.node(), name, kv.WithCodec[int64](bulkCodec{}), kv.WithPlacement(c.placement()...), kv.WithSessionTTL(c.ttl()))
+		return kv.Open[int64](ctx, c.node(), name, kv.WithCodec[int64](bulkCodec{}), kv.WithMaxValueBytes(largeValueBytes),
+			kv.WithPlacement(c.placement()...), kv.WithSessionTTL(c.ttl()))
 	}
 }
 

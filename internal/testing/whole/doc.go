@@ -34,7 +34,8 @@
 //
 // TestArchive (archive_mode_test.go) steps the clocks of an archived cluster, and empties, swaps, slows or shares its store.
 //
-// TestBulk (bulk_test.go) has pods in every site, and a state whose snapshots the other sites skip. Its flag is whole.bulk.
+// TestBulk (bulk_test.go) has pods in every site, some values over 1 MiB, and a state whose snapshots the other sites
+// skip. Its flag is whole.bulk.
 //
 // TestRegions (regions_test.go) has five or six data centers, lists of them for the voters, and regions that are cut off.
 // No move of a vote may cost spread, and the voters must end as listed and stay so. Its flag is whole.regions.

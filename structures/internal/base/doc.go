@@ -40,3 +40,6 @@ package base
 //     which the shard's history already is.
 //   - A map watcher's progress is read, not sent as an event. Existing loops get no new event type, and storing the
 //     progress in the same map causes no feedback.
+//   - The limit on values belongs to the handle. A stored limit would raise the feature level before any large value is
+//     written, and readers do not need it.
+//   - A past view undoes the history on a clone of the table. Keeping versions for each key would cost every put.

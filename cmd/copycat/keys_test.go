@@ -1,0 +1,96 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/structures/kv"
+	"github.com/copycat-replication/copycat/structures/sharded"
+)
+
+// eachSource runs a test on the new map "m": once while a program's handle answers, and once with the command's own copy.
+func eachSource(t *testing.T, test func(console)) {
+	for name, subscribed := range map[string]bool{"subscriber": true, "copy": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			simulate(t, "a a a", func(c console) {
+				m := result(kv.Open[string](c.Context(), c.Node(1), "m"))(c)
+				if c.healthy(); !subscribed {
+					noError(c, m.Close(c.Context()))
+				}
+				test(c)
+			})
+		})
+	}
+}
+
+func TestReadsAtARevision(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	eachSource(t, func(c console) {
+		c.expect(0, "at revision 1", "put", "m", "a", "old")
+		c.expect(0, "at revision 2", "put", "m", "a", "new")
+		c.expect(0, "at revision 3", "put", "m", "b", "new")
+		c.expect(0, "old\n", "get", "m", "a", "-revision", "1")
+		c.expect(1, "key not found", "get", "m", "b", "-revision", "2")
+		for revision, want := range map[string]string{"0": "", "1": "a\told\n", "3": "a\tnew\nb\tnew\n"} {
+			if got := c.expect(0, "", "keys", "m", "-values", "-revision", revision); got != want {
+				c.Errorf("revision %s has %q, want %q", revision, got, want)
+			}
+		}
+		c.expect(1, "revision 4 is beyond the map's revision 3", "keys", "m", "-revision", "4")
+		c.expect(2, "-revision has no valid value", "get", "m", "a", "-revision", "-1")
+
+		m := result(kv.Open[string](c.Context(), c.Node(1), "m"))(c)
+		noError(c, m.SetHistory(c.Context(), 1, 1))
+		noError(c, m.Close(c.Context()))
+		c.expect(1, "compacted: need 1, the oldest is 2", "get", "m", "a", "-revision", "1")
+	})
+}
+
+func TestPutOfALargeValue(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	eachSource(t, func(c console) {
+		put := func(code int, part string, size int, limit string) {
+			c.Helper()
+			c.input = strings.Repeat("v", size)
+			c.expect(code, part, "put", "m", "key", "-", "-max-value-bytes", limit)
+		}
+		setLevel := func(level uint32) {
+			c.Stop(2)
+			c.SetLevel(2, level)
+			noError(c, c.Start(2))
+			time.Sleep(3 * time.Second)
+		}
+		c.input = strings.Repeat("v", 1<<20+1)
+		c.expect(1, "-max-value-bytes sets the limit", "put", "m", "key", "-")
+		put(2, "-max-value-bytes must be", 1, "0")
+		put(1, "MaxProposalBytes", 8<<20, "9000000")
+		setLevel(3)
+		put(0, "at revision 1", 1<<20, "6291456")
+		put(1, "upgrade", 1<<20+1, "6291456")
+		setLevel(4)
+		put(0, "at revision 2", 6<<20, "6291456")
+		if got := c.expect(0, "", "get", "m", "key", "-raw"); got != c.input {
+			c.Errorf("get prints %d bytes", len(got))
+		}
+		if got := c.expect(0, "", "keys", "m", "-values"); got != "key\t"+c.input+"\n" {
+			c.Errorf("keys prints %d bytes", len(got))
+		}
+	})
+}
+
+func TestShardedStoreRefusesWhatOnlyAMapTakes(t *testing.T) {
+	t.Parallel()
+	simulate(t, "a", func(c console) {
+		s := result(sharded.Open[string](c.Context(), c.Node(0), "s", sharded.WithShards(1)))(c)
+		c.expect(1, "only a map takes -revision", "get", "s", "key", "-revision", "1")
+		c.expect(1, "only a map takes -revision", "keys", "s", "-revision", "1")
+		c.input = strings.Repeat("v", 1<<20+1)
+		c.expect(1, "only a map takes a value over 1 MiB", "put", "s", "key", "-", "-max-value-bytes", "2000000")
+		noError(c, s.Close(c.Context()))
+	})
+}

@@ -1,0 +1,82 @@
+package kv
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/structure/kvpb"
+	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
+)
+
+// Older builds refuse a large value in the versions that they read, so every build must.
+func TestLargeValueAppliesOnlyInVersion4(t *testing.T) {
+	t.Parallel()
+	cmd := &kvpb.Command{Writes: []*kvpb.Write{{Key: []byte("key"), Value: make([]byte, structures.MaxValueBytes+1)}}}
+	equal(t, versionOf(cmd), base.V4)
+	for _, version := range []byte{base.V1, base.V3, base.V4} {
+		data, err := format.In(version).Command(cmd)
+		check(t, err)
+		m := offline(t)
+		equal(t, m.handle.ApplyCommit(copycat.Commit{}, [][]byte{data})[0].(*kvstate.Outcome).Applied, version == base.V4)
+		equal(t, snapshotOf(t, m).Bytes()[3], version)
+	}
+	cmd.Writes[0].Value = cmd.Writes[0].Value[1:]
+	equal(t, versionOf(cmd), base.V1)
+}
+
+// BenchmarkPutBesideALargeValue measures how much one value delays the map's other writes, on three local nodes.
+// Each iteration puts that value once, while another caller makes small puts in a row. The metrics are the medians
+// of the large put's latency, and of the slowest small put that overlaps it.
+func BenchmarkPutBesideALargeValue(b *testing.B) {
+	for _, size := range []int{valueBytes, 1 << 20, 6 << 20} {
+		b.Run(fmt.Sprint("bytes=", size), func(b *testing.B) {
+			c := copycattest.StartCluster(b, 3, func(c *copycat.Config) { c.Logger = slog.New(slog.DiscardHandler) })
+			m, value := open[string](b, c.Nodes[0], WithMaxValueBytes(6<<20)), strings.Repeat("v", size)
+			for _, cc := range c.Nodes[1:] {
+				open[string](b, cc)
+			}
+			check(b, c.Nodes[0].WaitHealthy(b.Context()))
+			check(b, errorOf(m.Put(b.Context(), "large", value))) // raises the feature level
+			var large, small []time.Duration
+			for b.Loop() {
+				took, slowest := putBesideSmallOnes(b, m, value)
+				large, small = append(large, took), append(small, slowest)
+			}
+			for unit, all := range map[string][]time.Duration{"large-put-ms": large, "slowest-small-put-ms": small} {
+				slices.Sort(all)
+				b.ReportMetric(all[len(all)/2].Seconds()*1000, unit)
+			}
+		})
+	}
+}
+
+func putBesideSmallOnes(b *testing.B, m *Map[string], value string) (took, slowest time.Duration) {
+	timedPut := func(key, value string) time.Duration {
+		began := time.Now()
+		if _, err := m.Put(b.Context(), key, value); err != nil {
+			b.Error(err)
+		}
+		return time.Since(began)
+	}
+	pending, finish := context.WithCancel(b.Context())
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		defer finish()
+		took = timedPut("large", value)
+	})
+	for pending.Err() == nil {
+		slowest = max(slowest, timedPut("small", benchValue))
+	}
+	writer.Wait()
+	return took, slowest
+}
