@@ -63,7 +63,7 @@ type ArchiveStatus struct {
 
 // UpgradeStatus is the state of the cluster's upgrade, as one node knows it. See [FinalizeUpgrade].
 type UpgradeStatus struct {
-	// Open says that FinalLevel is below this build's feature level.
+	// Open says that this build has automatic features above FinalLevel.
 	Open bool
 	// FinalLevel is the feature level up to which CopyCat raises structures by itself. The cluster can go back to a
 	// release of that level, unless the program has raised a structure above it.

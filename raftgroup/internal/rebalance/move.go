@@ -89,7 +89,10 @@ func (b *Rebalancer) finishLeaderMove(g *pass) {
 		g.do(ChangeMembers{})
 	case g.Now.Sub(g.TransferredAt) >= transferRetry:
 		for _, pr := range g.Progress {
-			if !pr.IsLearner && !slices.Contains(conf.GetVotersOutgoing(), uint64(pr.Replica)) && pr.Active && b.hasCaughtUp(g.Now, &pr) {
+			isIncoming := !pr.IsLearner && !slices.Contains(conf.GetVotersOutgoing(), uint64(pr.Replica))
+			// Raft clears Active once in each election timeout, and a slow clock allows only one look before transferTimeout.
+			hasAnswered := pr.Active || pr.Match >= g.LastIndex
+			if isIncoming && hasAnswered && b.hasCaughtUp(g.Now, &pr) {
 				g.transferLead(pr.Replica, "balancing leaders")
 				return
 			}
