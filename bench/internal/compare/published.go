@@ -39,6 +39,10 @@ func published() []scenario {
 			about: "The data centers of the scenario sites. In each, a client starts 100 linearizable gets and 20 puts a second. CopyCat's clients are on a second node, which has no vote. etcd's are inside its voting members, which spares them a hop.",
 		},
 		{
+			name: "regions", cases: regions(), seconds: 8, warmup: 1,
+			about: "A node in each of five emulated cloud regions. One client in Virginia, which is site 1, alternates puts and linearizable gets in ten maps. CopyCat has three voters for each map, and uses TLS and a cluster key. etcd has five voting members, its leader in Virginia, and no TLS.",
+		},
+		{
 			name: "wan-tcp", cases: wanTCP(), seconds: 10, warmup: 6,
 			about: "Loads that depend on TCP's congestion window. Connections start with CUBIC, and only CopyCat switches to BBR. The proposer is at the leader, 100 ms from its nearest follower.",
 		},
@@ -96,7 +100,7 @@ func published() []scenario {
 		},
 		{
 			name: "site-faults", cases: siteFaults(), seconds: 3, warmup: 1,
-			about: "The clients of the scenario sites alternate puts and gets, and give up a call after 1 s. A pause is the longest time in a step without a successful put, or without a successful get. A step lasts for -seconds, so no pause is longer.",
+			about: "The clients of the scenario sites alternate puts and gets, and give up a call after 1 s. The nodes use TLS and a cluster key. A pause is the longest time in a step without a successful put, or without a successful get. A step lasts for -seconds, so no pause is longer.",
 		},
 		{
 			name: "idle", seconds: 4, warmup: 10,
@@ -222,8 +226,23 @@ func sites() []preset {
 	return []preset{withClients("defaults", "sites", ours, plain(etcd)), delayed}
 }
 
+func regions() []preset {
+	return withFlags([]preset{
+		withClients("the nearest regions are listed", "listed", ours),
+		withClients("default options", "default", ours, plain(etcd)),
+	}, "-regions", "virginia,ohio,oregon,ireland,tokyo")
+}
+
 func siteFaults() []preset {
 	cut := withClients("the link between the first two is cut", "link-cut", ours)
-	cut.seconds = 6
-	return []preset{withClients("a data center is lost", "site-loss", ours), cut}
+	cut.seconds = 8
+	return withFlags([]preset{withClients("a data center is lost", "site-loss", ours), cut}, "-secure")
+}
+
+// withFlags adds flags to each case.
+func withFlags(cases []preset, flags ...string) []preset {
+	for i := range cases {
+		cases[i].flags = append(cases[i].flags, flags...)
+	}
+	return cases
 }

@@ -15,7 +15,7 @@ var (
 	releases     = releasedCommits()
 	firstRelease = releases[0]
 	lastRelease  = releaselist.Last().Short
-	// recentReleases build with the working tree's driver, so they can run every case.
+	// recentReleases build with the working tree's driver, so they can run every case that their API allows.
 	recentReleases = releases[slices.Index(releases, "ded5c97d"):]
 )
 
@@ -64,6 +64,28 @@ func (*cluster) startCalls(context.Context, calls.Kind) (load.System, error) {
 }
 `
 
+// noVoterList replaces the driver's list of data centers for the voters, which came with feature level 4.
+const noVoterList = `package driver
+
+import (
+	"context"
+	"fmt"
+
+	"` + module + `"
+	"` + module + `/bench/internal/load"
+)
+
+func nearestVoters(context.Context, copycat.CopyCat) ([]copycat.AllocationOption, error) {
+	return nil, fmt.Errorf("this release cannot list data centers for the voters: %w", load.ErrUnsupported)
+}
+`
+
+// lacksVoterList reports whether a release runs the working tree's driver with noVoterList.
+func lacksVoterList(commit string) bool {
+	isOlder := func(r releaselist.Release) bool { return r.Short == commit && r.Level < 4 }
+	return slices.Contains(recentReleases, commit) && slices.ContainsFunc(releaselist.All, isOlder)
+}
+
 // buildRelease builds the benchmark program around a commit's library, which it takes from the git history.
 func buildRelease(ctx context.Context, root, commit, program string, target Platform) (err error) {
 	tree, err := os.MkdirTemp("", "copycat-release-")
@@ -95,6 +117,9 @@ func buildRelease(ctx context.Context, root, commit, program string, target Plat
 	files := map[string]string{"main.go": releaseMain}
 	if commit == firstRelease {
 		files["internal/driver/store.go"] = firstReleaseStore
+	}
+	if lacksVoterList(commit) {
+		files["internal/driver/voters.go"] = noVoterList
 	}
 	for name, text := range files {
 		if err := os.WriteFile(filepath.Join(bench, name), []byte(text), 0o600); err != nil {

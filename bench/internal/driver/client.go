@@ -34,15 +34,6 @@ func (m member) OpenClient(ctx context.Context, leaderCenter string) (remote.Cli
 	})
 	return func(ctx context.Context, c *remote.Call) (string, error) {
 		switch c.Op {
-		case remote.OpPut:
-			_, err := values.Put(ctx, c.Key, c.Value)
-			return "", err
-		case remote.OpGet:
-			e, err := values.Get(ctx, c.Key)
-			if errors.Is(err, kv.ErrNotFound) {
-				return "", nil
-			}
-			return e.Value, err
 		case remote.OpLock:
 			hold, err := locks.Lock(ctx, c.Key)
 			if err != nil {
@@ -53,6 +44,22 @@ func (m member) OpenClient(ctx context.Context, leaderCenter string) (remote.Cli
 			_, err := kv.Open[string](ctx, node, c.Key)
 			return "", err
 		}
-		return "", load.ErrUnsupported
+		return callMap(ctx, values, c)
 	}, err
+}
+
+// callMap runs a put or a get.
+func callMap(ctx context.Context, values *kv.Map[string], c *remote.Call) (string, error) {
+	switch c.Op {
+	case remote.OpPut:
+		_, err := values.Put(ctx, c.Key, c.Value)
+		return "", err
+	case remote.OpGet:
+		e, err := values.Get(ctx, c.Key)
+		if errors.Is(err, kv.ErrNotFound) {
+			return "", nil
+		}
+		return e.Value, err
+	}
+	return "", load.ErrUnsupported
 }

@@ -33,6 +33,8 @@ type Config struct {
 	SSH   string // a shell command, which gets the destination and the remote command as arguments
 	Dir   string // on the hosts; empty: DefaultDir
 	Ports agent.Ports
+	// SkipBandwidth keeps Survey from filling the links. It then reports no rates.
+	SkipBandwidth bool
 
 	options map[string][]string // for ssh, by destination; set by Open
 }

@@ -67,7 +67,7 @@ func (f *Fleet) Survey() (*Survey, error) {
 	for _, pair := range f.config.links() {
 		from, to := pair[0], pair[1]
 		link := Link{From: f.sessions[from].Center, To: f.sessions[to].Center, RoundTrip: min(trips[from][to], trips[to][from])}
-		if link.From != link.To { // one at a time, because links share the hosts' own
+		if link.From != link.To && !f.config.SkipBandwidth { // one at a time, because links share the hosts' own
 			f.tell("measuring the bandwidth from %s to %s", link.From, link.To)
 			m, err := f.sessions[from].call(agent.Order{Do: agent.DoStream, Peers: peers[to : to+1], RoundTrip: link.RoundTrip})
 			if err != nil {
@@ -122,9 +122,12 @@ func (s *Survey) Write(w io.Writer) error {
 	row("link", "round trip", "one TCP connection")
 	for _, l := range s.Links {
 		trip := fmt.Sprintf("%.1f ms", l.RoundTrip.Seconds()*1e3)
-		if l.From == l.To {
+		switch {
+		case l.From == l.To:
 			row("within "+l.From, trip, "-")
-		} else {
+		case l.Rate == 0:
+			row(l.From+" → "+l.To, trip, "-")
+		default:
 			row(l.From+" → "+l.To, trip, fmt.Sprintf("%.1f MB/s", l.Rate/1e6))
 		}
 	}

@@ -25,6 +25,7 @@ type Call struct {
 	Op         Op
 	Key, Value string
 	Timeout    time.Duration
+	Map        int // which of a MapsOpener's maps; the keys of different maps differ
 }
 
 // Reply is the outcome of a Call.
@@ -44,6 +45,20 @@ type Opener interface {
 	OpenClient(ctx context.Context, leaderCenter string) (Client, error)
 }
 
+// Maps describes the data of a client with several maps.
+type Maps struct {
+	Count int
+	// NearestVoters asks for voters in the data centers that are nearest to the client's node. Otherwise the
+	// system places them as it does by default.
+	NearestVoters bool
+}
+
+// MapsOpener is a system that has a Client for puts and gets in several maps.
+type MapsOpener interface {
+	// OpenMaps returns when the maps are replicated. It is called on one node only.
+	OpenMaps(ctx context.Context, maps Maps) (Client, error)
+}
+
 var errNoClient = errors.New("node has no client")
 
 func (s *Server) open(ctx context.Context) (err error) {
@@ -52,6 +67,15 @@ func (s *Server) open(ctx context.Context) (err error) {
 		return fmt.Errorf("a client of %s: %w", s.System, load.ErrUnsupported)
 	}
 	s.client, err = opener.OpenClient(ctx, s.center)
+	return err
+}
+
+func (s *Server) openMaps(ctx context.Context, maps Maps) (err error) {
+	opener, ok := s.sys.(MapsOpener)
+	if !ok {
+		return fmt.Errorf("several maps in %s: %w", s.System, load.ErrUnsupported)
+	}
+	s.client, err = opener.OpenMaps(ctx, maps)
 	return err
 }
 

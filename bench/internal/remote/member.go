@@ -45,7 +45,7 @@ type Place struct {
 	LeaderCenter string
 	// FirstLeader is the data center that is to lead at first, while the system remains free to move the leader.
 	FirstLeader string
-	// Credentials are nil on a network that nobody else can reach.
+	// Credentials are nil if the nodes are to run without TLS and a cluster key.
 	Credentials *Credentials
 }
 

@@ -28,6 +28,7 @@ const (
 	DoLoad     Verb = "load"  // begin to propose, without waiting for the end
 	DoAwait    Verb = "await" // that end
 	DoOpen     Verb = "open"  // a Client, instead of a load
+	DoOpenMaps Verb = "open maps"
 	DoCall     Verb = "call"
 	DoClock    Verb = "clock"
 	DoSchedule Verb = "schedule" // calls that may overlap
@@ -41,6 +42,7 @@ type Request struct {
 	Plan  load.Plan // DoJoin; its Proposers tell the system what to expect, and DoLoad decides
 	To    int       // DoHandOver
 	Call  Call      // DoCall
+	Maps  Maps      // DoOpenMaps
 	Lost  uint64    // DoStop: see load.Load.LostElsewhere
 	// Structure is the one that DoHandOver is about.
 	Structure int
@@ -92,7 +94,7 @@ type Server struct {
 	self   int
 	joined time.Time
 	center string // that is to lead
-	client Client // nil before DoOpen
+	client Client // nil before DoOpen or DoOpenMaps
 	load   *load.Load
 	sys    load.System // nil: it does not run
 
@@ -170,6 +172,8 @@ func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
 		a.Sent, err = s.load.Sent(), s.failed
 	case DoOpen:
 		err = s.open(ctx)
+	case DoOpenMaps:
+		err = s.openMaps(ctx, r.Maps)
 	case DoCall:
 		a.Reply, err = s.call(ctx, &r.Call)
 	case DoClock:

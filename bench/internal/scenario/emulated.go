@@ -63,24 +63,31 @@ func (o *wanOptions) emulate(ctx context.Context, c wanCase, stderr io.Writer) (
 	}
 	b.layout = c.layout(&b.machine)
 	b.start = startHere(command, dir, stderr, func(i int, cmd *exec.Cmd) error { return hosts[i].Start(cmd) })
+	var addresses []netip.Addr
 	for _, h := range hosts {
 		at := func(port uint16) ports.Endpoint {
 			return ports.Endpoint{Address: netip.AddrPortFrom(h.Address, port).String(), Listen: netip.AddrPortFrom(h.Bind, port).String()}
 		}
-		node := remote.Node{Name: h.Name, Center: centerName(h.Center), Main: at(h.StreamPort), Side: at(h.GossipPort)}
+		node := remote.Node{Name: h.Name, Center: b.layout[h.Center].name, Main: at(h.StreamPort), Side: at(h.GossipPort)}
 		if c.cost == besideImport { // which has namespaces, where every port works
 			node.More = []ports.Endpoint{at(h.StreamPort + 1)}
 		}
-		b.nodes = append(b.nodes, node)
+		b.nodes, addresses = append(b.nodes, node), append(addresses, h.Address)
+	}
+	if o.secure || c.regions != nil {
+		if b.credentials, err = remote.NewCredentials(addresses); err != nil {
+			return nil, err
+		}
 	}
 	return b, nil
 }
 
 // layout has the links as the case sets them, and this machine's disk in every data center.
 func (c *wanCase) layout(m *measure.Machine) layout {
-	l := make(layout, len(c.rtt))
+	names := c.centers()
+	l := make(layout, len(names))
 	for from := range l {
-		l[from] = newSite(centerName(from), len(l), m)
+		l[from] = newSite(names[from], len(l), m)
 		l[from].nodes = c.perCenter
 		for to := range l {
 			if to != from {
@@ -100,16 +107,29 @@ func (c *wanCase) network(mode wan.Mode, realtime bool) wan.Config {
 		l.Delay = c.between(from, to) / 2
 		return l
 	}}
-	for i := range c.rtt {
-		cfg.Centers = append(cfg.Centers, wan.Center{Name: centerName(i), Hosts: c.perCenter})
+	for _, name := range c.centers() {
+		cfg.Centers = append(cfg.Centers, wan.Center{Name: name, Hosts: c.perCenter})
 	}
 	return cfg
 }
 
 func centerName(i int) string { return fmt.Sprintf("center%d", i+1) }
 
-// between is the round trip between two data centers.
-func (c *wanCase) between(a, b int) time.Duration { return c.rtt[a+b-1] } // 0+1, 0+2, 1+2
+// centers names the emulated data centers.
+func (c *wanCase) centers() []string {
+	if c.regions != nil {
+		return c.regions
+	}
+	return []string{centerName(0), centerName(1), centerName(2)}
+}
+
+// between is the round trip between two emulated data centers.
+func (c *wanCase) between(a, b int) time.Duration {
+	if c.regions != nil {
+		return betweenRegions(c.regions[a], c.regions[b])
+	}
+	return c.rtt[a+b-1] // 0+1, 0+2, 1+2
+}
 
 // takeNetwork notes what the emulated links were like before a run and during it.
 func (b *testbed) takeNetwork(to *wanResult) (err error) {

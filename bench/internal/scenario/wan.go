@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -23,6 +24,8 @@ const wanUsage = `bench wan measures CopyCat, or a peer, across data centers, wi
 Each result stands beside the limit that the links and disks allow.
 
   wan -quick    a first look, within a minute: each site's latency, throughput and failover
+  wan -quick -regions virginia,ohio,oregon,ireland,tokyo
+                what the choice of regions for the voters gains, beside etcd
   wan -host berlin=me@10.0.1.5 -host virginia=me@10.1.1.5 -host tokyo=me@10.2.1.5
                 on your own machines, through ssh; docs/operations/measure.md explains it
 
@@ -74,6 +77,15 @@ These show what a WAN costs, with one node in each data center:
                 another structure that fills half of the line: their latency
   import-full*  the same with 8 MiB of the import in flight, which fill the line
 
+With -regions there is one node in each named region. A client in the first alternates puts
+and linearizable gets in ten maps. CopyCat uses TLS and a cluster key, and runs two cases:
+
+  listed      WithVoterDataCenters, in the order of NearestDataCenters
+  default     default options
+
+Then etcd runs the second, with a voting member in each region, its leader in the first, and
+no TLS. It is built from this source tree. -system measures only the system that it names.
+
 With -rtt it runs one case of one's own. A table goes to the terminal, progress and
 how well the emulation held to stderr. Beside the peers, in rounds: compare -scenario centers,
 or -scenario wan-costs. A peer has one node in each data center, since all of its nodes would vote.
@@ -93,8 +105,10 @@ type wanOptions struct {
 	only, dir, json, doc string
 	mode                 wan.Mode
 	realtime, words      bool
-	quick                bool
+	quick, secure        bool
+	regions              string
 	hosts                hosts.Config
+	surveyShown          bool            // another system's run has shown the hosts
 	given                map[string]bool // the flags on the command line
 	place                string
 	seconds, warmup, ops float64
@@ -146,7 +160,9 @@ func parseWAN(args []string, stderr io.Writer) (o *wanOptions, code int, done bo
 	own := wanCase{name: ownCase}
 	o.system.addFlags(f)
 	o.hosts.AddFlags(f)
-	f.BoolVar(&o.quick, "quick", false, "a first look, within a minute: each site's latency, the throughput and a failover")
+	f.BoolVar(&o.quick, "quick", false, "a first look, within a minute: each site's latency, the throughput and a failover.\nWith -regions: short windows, within two minutes")
+	f.StringVar(&o.regions, "regions", "", "`names` of three or more regions, with commas, the writer's first. With -host they are its data centers, and\notherwise emulated with typical round trips: "+strings.Join(regionNames(), ", "))
+	f.BoolVar(&o.secure, "secure", false, "give the nodes TLS and a cluster key, as -host and -regions do; copycat only")
 	f.StringVar(&o.only, "case", "", "run only the cases of this `name`")
 	f.StringVar(&rtt, "rtt", "", "`durations` of the round trips between the first and second, first and third, second and third data center, such as 30ms,70ms,100ms")
 	f.Float64Var(&own.link.Loss, "loss", 0, "with -rtt: `share` of packets lost between data centers")
@@ -190,12 +206,15 @@ func (o *wanOptions) onHosts() bool { return len(o.hosts.Hosts) > 0 }
 // them describes a load of the user's own.
 func (o *wanOptions) checkFlags(f *flag.FlagSet, hasRTT bool) (ownLoad bool, _ error) {
 	var errs []error
+	f.Visit(func(x *flag.Flag) { o.given[x.Name] = true })
 	f.Visit(func(x *flag.Flag) {
-		o.given[x.Name] = true
 		ofLoad, ofLink := strings.HasPrefix(x.Usage, "with -rtt or -host:"), strings.HasPrefix(x.Usage, "with -rtt:")
 		ofEmulation := ofLink || slices.Contains([]string{"rtt", "mode", "realtime", "doc"}, x.Name)
 		ownLoad = ownLoad || ofLoad
+		ofOtherCases := ofLoad || ofLink || slices.Contains([]string{"rtt", "proposer", "ops", "words", "secure", "doc"}, x.Name)
 		switch {
+		case o.given["regions"] && ofOtherCases:
+			errs = append(errs, fmt.Errorf("%s: -regions has its own network and load", x.Name))
 		case o.quick && (ofLoad || slices.Contains([]string{"case", "proposer", "doc"}, x.Name)):
 			errs = append(errs, fmt.Errorf("%s: -quick has its own cases", x.Name))
 		case o.onHosts() && ofEmulation:
@@ -220,6 +239,9 @@ func (o *wanOptions) checkFlags(f *flag.FlagSet, hasRTT bool) (ownLoad bool, _ e
 
 // choose picks the cases.
 func (o *wanOptions) choose(rtt string, own wanCase, ownLoad bool) error {
+	if o.given["regions"] {
+		return o.chooseRegions()
+	}
 	var errs []error
 	if rtt != "" {
 		parts := strings.Split(rtt, ",")
@@ -300,17 +322,10 @@ func (o *wanOptions) measure(ctx context.Context, args []string, stdout, stderr 
 	if err := report.Places(o.doc, wanPart); err != nil {
 		return err
 	}
-	var results []wanResult
-	var failed error
-	switch {
-	case o.onHosts():
-		results, failed = o.runOnHosts(ctx, args, stdout, stderr)
-	case o.runs > 0:
-		if err := canEmulate(runtime.GOOS); err != nil {
-			return err
-		}
-		defer wan.YieldToRelay()()
-		results, failed = o.runAll(ctx, args, o.emulate, nil, stderr)
+	results, failed := o.runSystem(ctx, args, stdout, stderr)
+	if peer := o.peer(); peer != nil && len(results) > 0 && ctx.Err() == nil {
+		more, err := peer.runSystem(ctx, args, stdout, stderr)
+		results, failed = append(results, more...), errors.Join(failed, err)
 	}
 	if ctx.Err() != nil {
 		return fmt.Errorf("interrupted: %w", context.Cause(ctx))
@@ -322,6 +337,21 @@ func (o *wanOptions) measure(ctx context.Context, args []string, stdout, stderr 
 	return failed
 }
 
+// runSystem runs the cases of one system, on real hosts or emulated ones.
+func (o *wanOptions) runSystem(ctx context.Context, args []string, stdout, stderr io.Writer) ([]wanResult, error) {
+	switch {
+	case o.onHosts():
+		return o.runOnHosts(ctx, args, stdout, stderr)
+	case o.runs == 0:
+		return nil, nil
+	}
+	if err := canEmulate(runtime.GOOS); err != nil {
+		return nil, err
+	}
+	defer wan.YieldToRelay()()
+	return o.runAll(ctx, args, o.emulate, nil, stderr)
+}
+
 // mayLeaveOut reports whether a case that cannot run is no error, because the user has not asked for it by name.
 func (o *wanOptions) mayLeaveOut(c *wanCase) bool { return o.only == "" && c.name != ownCase }
 
@@ -331,7 +361,7 @@ func (o *wanOptions) runAll(ctx context.Context, args []string, prepare preparer
 	series := time.Now().UTC()
 	for run := 1; run <= o.runs; run++ {
 		for _, c := range o.cases {
-			_, _ = fmt.Fprintf(stderr, "run %d of %d: %s, %d outstanding\n", run, o.runs, c.name, c.outstanding)
+			_, _ = fmt.Fprintf(stderr, "run %d of %d: %s, %s, %d outstanding\n", run, o.runs, filepath.Base(o.system.name), c.name, c.outstanding)
 			r, err := o.once(ctx, c, prepare, stderr)
 			if ctx.Err() != nil {
 				return results, errors.Join(append(failed, context.Cause(ctx))...)
@@ -362,7 +392,10 @@ func (o *wanOptions) runAll(ctx context.Context, args []string, prepare preparer
 
 // show writes the tables.
 func (o *wanOptions) show(w io.Writer, results []wanResult) error {
-	if o.quick {
+	switch {
+	case o.given["regions"]:
+		return regionTable(w, results)
+	case o.quick:
 		return quickTable(w, results)
 	}
 	loads, others := splitResults(results)

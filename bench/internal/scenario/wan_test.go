@@ -88,6 +88,16 @@ func TestWANCommandLine(t *testing.T) {
 		{strings.Fields("-ssh false -host a=x -host b=y -host b=z -proposer 3"), 2, "2 data centers"},
 		{strings.Fields("-ssh false -host a=x -host b=y -host c=z -case cut-off"), 1, "skipped cut-off: it needs a link that can be cut"},
 		{strings.Fields("-ssh false -host a=x -host b=y -host c=z"), 1, "log in: exit status 1"},
+		{strings.Fields("-regions virginia,ohio"), 2, "need 3 names or more"},
+		{[]string{"-regions", ""}, 2, "need 3 names or more"},
+		{strings.Fields("-regions virgina,ohio,tokyo"), 2, `did you mean "virginia"?`},
+		{strings.Fields("-regions ohio,tokyo,Ohio"), 2, `"Ohio" is repeated`},
+		{strings.Fields("-regions virginia,ohio,tokyo -rtt 1ms,2ms,3ms"), 2, "rtt: -regions has its own"},
+		{strings.Fields("-regions virginia,ohio,tokyo -payload 9"), 2, "payload: -regions has its own"},
+		{strings.Fields("-regions virginia,ohio,tokyo -case matrix"), 2, `"matrix" is not known`},
+		{strings.Fields("-regions virginia,ohio,tokyo -case listed -system etcd"), 2, "not known for etcd"},
+		{strings.Fields("-regions a,b,tokyo -host a=x -host b=y -host c=z"), 2, `"tokyo" is none of a, b, c`},
+		{strings.Fields("-regions a,b,c -host a=x -host b=y -host c=z -host d=w"), 2, "need every data center of -host"},
 		{[]string{"stray"}, 2, "stray"},
 	} {
 		var out, progress bytes.Buffer

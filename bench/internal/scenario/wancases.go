@@ -14,6 +14,7 @@ import (
 type wanCase struct {
 	name        string
 	rtt         [3]time.Duration // between the first and second, first and third, second and third
+	regions     []string         // of -regions, in place of rtt; a client in the first is the only one
 	link        wan.Link         // without its delay
 	tcp         wan.TCP
 	perCenter   int
@@ -160,15 +161,16 @@ type skipError string
 func (e skipError) Error() string { return string(e) }
 
 const (
-	errLossless   skipError = "proxies lose no packets of TCP: this case needs namespaces, and so root"
-	errUncounted  skipError = "proxies neither count nor queue packets: this case needs namespaces, and so root"
-	errWindowless skipError = "proxies hide TCP's congestion window: -tcp needs namespaces, and so root"
-	errShaped     skipError = "it needs a link with a set delay, rate or loss, and a host's network is never changed"
-	errCut        skipError = "it needs a link that can be cut, and a host's network is never changed"
-	errCounted    skipError = "it counts bytes on the emulated line, which real hosts lack"
-	errOldDriver  skipError = "this release's driver cannot choose the first leader"
-	errAllVote    skipError = "it needs a node without a vote in each data center"
-	errTwoSites   skipError = "it needs three data centers"
+	errLossless    skipError = "proxies lose no packets of TCP: this case needs namespaces, and so root"
+	errUncounted   skipError = "proxies neither count nor queue packets: this case needs namespaces, and so root"
+	errWindowless  skipError = "proxies hide TCP's congestion window: -tcp needs namespaces, and so root"
+	errShaped      skipError = "it needs a link with a set delay, rate or loss, and a host's network is never changed"
+	errCut         skipError = "it needs a link that can be cut, and a host's network is never changed"
+	errCounted     skipError = "it counts bytes on the emulated line, which real hosts lack"
+	errOldDriver   skipError = "this release's driver cannot choose the first leader"
+	errAllVote     skipError = "it needs a node without a vote in each data center"
+	errUnprotected skipError = "this system's driver has no TLS, which -secure asks for"
+	errTwoSites    skipError = "it needs three data centers"
 )
 
 // isSkip reports whether a case has not run because the network or the system cannot do it.

@@ -56,13 +56,18 @@ func (c *client) do(op remote.Op, timeout time.Duration) (*operation, error) {
 	case remote.OpLock, remote.OpOpen:
 		call.Key = fmt.Sprint(c.node.center, "/", op, "/", n)
 	}
+	return c.send(call)
+}
+
+// send makes a call, and adds it to the history.
+func (c *client) send(call remote.Call) (*operation, error) {
 	began := time.Since(c.epoch)
 	a, err := c.node.ask(&remote.Request{Do: remote.DoCall, Call: call})
 	if err != nil {
 		return nil, err
 	}
 	c.history = append(c.history, operation{call, a.Reply, began, time.Since(c.epoch)})
-	return &c.history[n], nil
+	return &c.history[len(c.history)-1], nil
 }
 
 // runClients measures a case with a client in each data center, and fills the result.
@@ -161,7 +166,7 @@ func (r *wanRun) latencies(ctx context.Context, clients []*client) error {
 // addLatencies adds a row to the result, with its limits. The leader is in the first data center.
 func (r *wanRun) addLatencies(op remote.Op, row siteRow) {
 	sites, limits := r.bed.layout, siteRow{Figure: row.Figure}
-	for center := range sites {
+	for center := range row.Milliseconds {
 		var least time.Duration
 		switch {
 		case op == remote.OpPut:

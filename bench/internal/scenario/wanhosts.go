@@ -52,8 +52,10 @@ func (o *wanOptions) runOnHosts(ctx context.Context, args []string, stdout, stde
 	if err != nil {
 		return nil, err
 	}
-	if err := survey.Write(stdout); err != nil {
-		return nil, err
+	if !o.surveyShown {
+		if err := survey.Write(stdout); err != nil {
+			return nil, err
+		}
 	}
 	for i := range o.cases {
 		o.cases[i].fitWindow(survey)

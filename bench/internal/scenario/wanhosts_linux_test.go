@@ -104,6 +104,24 @@ func TestHostsRestartAndKill(t *testing.T) {
 	}
 }
 
+// TestHostsRegions writes from the region that -regions names first, which is the last of -host.
+func TestHostsRegions(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	const ms = time.Millisecond
+	network, dir := newSSHNetwork(t, wanCase{rtt: [3]time.Duration{10 * ms, 40 * ms, 60 * ms}, perCenter: 1}), nodeDir(t)
+	results, out := measureWAN(t, network.flags("-quick", "-dir", dir, "-regions", "Tokyo,berlin,são paulo; `true`")...)
+	for _, r := range results {
+		get, limit := r.Sites[2].Milliseconds[0], r.Limits.Sites[2].Milliseconds[0]
+		if r.Centers[0] != "tokyo" || limit < 40 || get < 40 || !r.Protected || r.Hosts.Links[0].Rate != 0 {
+			t.Errorf("%+v", r)
+		}
+	}
+	if left := leftovers(t, dir); len(results) != 2 || len(left) > 0 || !strings.Contains(out, "in tokyo, on your hosts") {
+		t.Errorf("%d results, and left behind: %v", len(results), left)
+	}
+}
+
 // trigger is a command's progress. It calls a function once a text has appeared.
 type trigger struct {
 	strings.Builder

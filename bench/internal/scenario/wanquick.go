@@ -27,11 +27,7 @@ func quickTable(w io.Writer, results []wanResult) error {
 		_, _ = fmt.Fprintf(t, "%s\t%s\t%s\n", name, figure(format, measured), figure(format, limit))
 	}
 	first := results[0]
-	network := "on your hosts"
-	if first.Network != nil {
-		network = "emulated with " + string(first.Network.Mode)
-	}
-	_, _ = fmt.Fprintf(t, "\n%d data centers, %s; %s leads\n\tmeasured\tlimit\n", len(first.Centers), network, first.Centers[0])
+	_, _ = fmt.Fprintf(t, "\n%d data centers, %s; %s leads\n\tmeasured\tlimit\n", len(first.Centers), first.network(), first.Centers[0])
 	for _, r := range results {
 		switch {
 		case r.Sites != nil:

@@ -72,6 +72,9 @@ func (o *wanOptions) once(ctx context.Context, c wanCase, prepare preparer, stde
 	if r.result.Protected = r.nodes.protected; bed.net == nil {
 		_, _ = fmt.Fprintln(stderr, r.result.protection(o.system.name))
 	}
+	if o.secure && !r.result.Protected {
+		return nil, errUnprotected
+	}
 	err = r.measure(ctx, leader)
 	r.result.Machine, r.result.Began, r.result.Centers = bed.machine, began, bed.layout.names()
 	r.result.Caveat = c.caveat(r.result.Network, o.system.name)
@@ -107,6 +110,8 @@ func (r *wanRun) launch(ctx context.Context) (*process, error) {
 		place.FirstLeader = sites[2].name
 	case r.cost == restarts:
 		place.FirstLeader = sites[0].name
+	case r.regions != nil: // one node creates the structure: a race among nine distant ones takes long
+		place.FirstLeader, place.LeaderCenter = sites[0].name, sites[0].name
 	case r.o.place == atLeader || r.clients: // else the lead is to follow the changes
 		place.LeaderCenter = sites[0].name // in all runs, so that their latencies are of the same links
 	}
@@ -117,6 +122,8 @@ func (r *wanRun) launch(ctx context.Context) (*process, error) {
 // measure runs the case on nodes that have started, and fills the result.
 func (r *wanRun) measure(ctx context.Context, leader *process) error {
 	switch {
+	case r.regions != nil:
+		return r.writeFromFirst(ctx)
 	case r.clients:
 		return r.runClients(ctx)
 	case r.fault != noFault:

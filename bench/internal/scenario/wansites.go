@@ -39,6 +39,23 @@ func (r *wanResult) facts() string {
 	return strings.Join(all, ", ")
 }
 
+// network says where the nodes of a run were.
+func (r *wanResult) network() string {
+	if r.Network == nil {
+		return "on your hosts"
+	}
+	return "emulated with " + string(r.Network.Mode)
+}
+
+// addRun adds a run to a column of a table, which it creates if necessary.
+func addRun(c *report.Case, column string, run report.Result) {
+	at := slices.IndexFunc(c.Contenders, func(k report.Contender) bool { return k.Name == column })
+	if at < 0 {
+		at, c.Contenders = len(c.Contenders), append(c.Contenders, report.Contender{Name: column})
+	}
+	c.Contenders[at].Runs = append(c.Contenders[at].Runs, run)
+}
+
 // siteTable writes a table for each case with clients or a Kind, with a column for each system.
 func siteTable(w io.Writer, results []wanResult) error {
 	var b strings.Builder
@@ -52,11 +69,7 @@ func siteTable(w io.Writer, results []wanResult) error {
 			if r.Case != first.Case {
 				continue
 			}
-			at := slices.IndexFunc(c.Contenders, func(k report.Contender) bool { return k.Name == r.System })
-			if at < 0 {
-				at, c.Contenders = len(c.Contenders), append(c.Contenders, report.Contender{Name: r.System})
-			}
-			c.Contenders[at].Runs = append(c.Contenders[at].Runs, r.Result)
+			addRun(&c, r.System, r.Result)
 			if facts := r.facts(); facts != "" {
 				fmt.Fprintf(&notes, "\n%s, run %d: %s", r.System, r.Run, facts)
 			}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"text/tabwriter"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // Report says how a network was emulated, and how well that held. Counters are
@@ -70,8 +72,8 @@ func (n *Net) ResetCounters() {
 }
 
 // Report tells how the emulation did. With probes above zero it measures each
-// link's round trip with so many packets, one after the other; this takes as
-// long as they do, and wants a network at rest.
+// link's round trip with so many packets, one after the other, and all links at
+// once; this takes as long as the slowest link does, and wants a network at rest.
 func (n *Net) Report(probes int) (*Report, error) {
 	r := &Report{Mode: n.mode, Why: n.why}
 	if n.mode == Namespaces {
@@ -91,12 +93,19 @@ func (n *Net) Report(probes int) (*Report, error) {
 		}
 	}
 	n.backend.report(r)
+	var probing errgroup.Group
 	for i := range r.Links {
 		if l := &r.Links[i]; probes > 0 && !l.Link.Cut {
-			if err := n.measureLocked(l, probes); err != nil {
-				return nil, fmt.Errorf("measure %s: %w", l.Names, err)
-			}
+			probing.Go(func() error {
+				if err := n.measureLocked(l, probes); err != nil {
+					return fmt.Errorf("measure %s: %w", l.Names, err)
+				}
+				return nil
+			})
 		}
+	}
+	if err := probing.Wait(); err != nil {
+		return nil, err
 	}
 	return r, nil
 }

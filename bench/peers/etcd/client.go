@@ -32,3 +32,11 @@ func (c *cluster) OpenClient(context.Context, string) (remote.Client, error) {
 		return "", load.ErrUnsupported
 	}, err
 }
+
+// OpenMaps implements remote.MapsOpener. All maps are in etcd's one key space, and every member votes.
+func (c *cluster) OpenMaps(ctx context.Context, wanted remote.Maps) (remote.Client, error) {
+	if wanted.NearestVoters {
+		return nil, load.ErrUnsupported
+	}
+	return c.OpenClient(ctx, "")
+}
