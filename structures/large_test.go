@@ -221,3 +221,16 @@ func TestWritesBeyondTheHandlesLimit(t *testing.T) {
 		rig.Equal(t, featureLevel(c, "map") < 4, true)
 	})
 }
+
+// The raise would end the rollback although nothing was stored.
+func TestBatchThatNoProposalHoldsRaisesNothing(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	small := func(_ int, cfg *copycat.Config) { cfg.MaxProposalBytes = 2 * mib }
+	virtual.Run(t, virtual.Options{Nodes: 1, Configure: small}, func(t *testing.T, c *virtual.Cluster) {
+		m, data := openBlobs(t, c.Node(0), "map", kv.WithMaxValueBytes(3*mib/2)), noise(1, 3*mib/2)
+		before := featureLevel(c, "map")
+		rig.Is(t, rig.Err(m.Batch().Put("a", data).Put("b", data).Commit(t.Context())), structures.ErrTooLarge)
+		rig.Equal(t, featureLevel(c, "map"), before)
+	})
+}

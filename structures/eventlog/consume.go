@@ -26,7 +26,7 @@ import (
 // The node's Shutdown and Leave also stop Consume. A running handler gets one second to finish, and is then cancelled
 // and gets two more seconds to return. Consume's error matches structures.ErrClosed, or ctx's if that has ended too.
 // When the node or Consume itself has cancelled the handler, its event is delivered again whatever the handler returns,
-// unless the handler has never looked at its context.
+// unless ctx is still live and the handler has never looked at its context.
 //
 // Consumers of one name do not exclude each other. To run one at a time, use a lock or an election.
 func (l *Log[T]) Consume(ctx context.Context, name string, handle func(context.Context, Event[T]) error) error {

@@ -40,7 +40,7 @@ var (
 // The node's Shutdown and Leave also stop the taking. Running handlers get one second to finish, and are then cancelled
 // and get two more seconds to return. Consume's error matches structures.ErrClosed, or ctx's if that has ended too.
 // When the node or Consume itself has cancelled a handler, its item is released whatever the handler returns,
-// unless no handler has ever looked at its context.
+// unless ctx is still live and no handler has ever looked at its context.
 func (q *Queue[T]) Consume(ctx context.Context, workers int, handle func(context.Context, *Delivery[T]) error) error {
 	if handle == nil {
 		return q.handle.Wrap("consume", fmt.Errorf("%w: nil function", structures.ErrInvalid))

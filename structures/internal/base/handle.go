@@ -186,7 +186,7 @@ func (h *handle) Upgraded(version byte) bool {
 func (h *handle) propose(ctx context.Context, session copycat.SessionID, version byte, l Limit, command Message) (answer any, err error) {
 	data, err := h.format.In(version).commandWithin(l, command)
 	if err == nil && version > h.format.Version { // an oversized command raises nothing
-		err = h.Require(ctx, version)
+		err = h.requireForCommand(ctx, version, len(data))
 	}
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package base
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 
 	"github.com/copycat-replication/copycat"
@@ -69,14 +70,25 @@ func (l Limit) check(maxProposal int) error {
 }
 
 // CheckLimit refuses a limit that does not suit the handle's node.
-func (h *handle) CheckLimit(l Limit) error {
+func (h *handle) CheckLimit(l Limit) error { return l.check(h.maxProposalBytes()) }
+
+// maxProposalBytes returns that setting of the handle's node, or 0 if it is unknown.
+func (h *handle) maxProposalBytes() int {
 	switch sub := h.sub.(type) {
 	case *copycat.Subscription:
-		return l.check(node.MaxProposalBytes(sub))
+		return node.MaxProposalBytes(sub)
 	case *mirror.Subscription:
-		return l.check(sub.MaxProposalBytes())
+		return sub.MaxProposalBytes()
 	}
-	return l.check(0)
+	return 0
+}
+
+// requireForCommand raises the feature level for a command, unless the node would refuse the command for its size.
+func (h *handle) requireForCommand(ctx context.Context, version byte, size int) error {
+	if limit := h.maxProposalBytes(); limit > 0 && size > limit {
+		return fmt.Errorf("%w: %w: %d bytes, the limit is %d", structures.ErrTooLarge, copycat.ErrProposalTooLarge, size, limit)
+	}
+	return h.Require(ctx, version)
 }
 
 // checkLimitEarly is CheckLimit before Open has created anything. A wrapper hides the node until then.
