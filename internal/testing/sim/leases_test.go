@@ -121,15 +121,18 @@ func (w *leaseWorld) observe(call timed.Call) {
 func (w *leaseWorld) firstEnded() bool { return w.ended[w.sessions[0].session.ID()] }
 
 // restartLeaders crashes and restarts the leader again and again.
-func (w *leaseWorld) restartLeaders(shortest, longest time.Duration) {
+// The crash comes grace after the node was found leading.
+func (w *leaseWorld) restartLeaders(shortest, longest, grace time.Duration) {
 	w.after(w.between(shortest, longest), func() {
 		for _, n := range w.nodes[:3] {
 			if st, _ := n.host.GroupStatus(w.structure); st.IsLeader {
-				n.crash(w.rng)
-				w.must(n.start())
+				w.after(grace, func() {
+					n.crash(w.rng)
+					w.must(n.start())
+				})
 			}
 		}
-		w.restartLeaders(shortest, longest)
+		w.restartLeaders(shortest, longest, grace)
 	})
 }
 
@@ -173,10 +176,10 @@ func TestLeaseAfterSuspend(t *testing.T) {
 func TestLeaseOfDeadOwnerEndsDespiteElections(t *testing.T) {
 	for _, ttl := range []time.Duration{8 * time.Second, time.Minute} {
 		runLeases(t, *firstSeed, ttl, func(w *leaseWorld) {
-			// A false refusal can depose a leader before it has repeated the checkpoint. The count then starts
-			// again, which is safe and has no bound. TestLeaseUnderOutagesAndElections has those refusals.
+			// A false refusal, or a crash just after its election, can depose a leader before it has repeated the checkpoint.
+			// The count then starts again, which is safe and has no bound. TestLeaseUnderOutagesAndElections has both.
 			w.trueRefusals = true
-			w.restartLeaders(3*time.Second, 4*time.Second)
+			w.restartLeaders(3*time.Second, 4*time.Second, tick)
 			if w.pass(12 * time.Second); w.sessions[0].session.Err() != nil {
 				w.broken("the elections ended a live owner's session")
 			}
@@ -193,7 +196,7 @@ func TestLeaseUnderOutagesAndElections(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+max(*seeds, 2); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			runLeases(t, seed, ttl, func(w *leaseWorld) {
-				w.restartLeaders(time.Second, 2*ttl)
+				w.restartLeaders(time.Second, 2*ttl, 0)
 				for range 15 {
 					heal := w.isolate(w.owner)
 					w.pass(w.between(ttl/4, 2*ttl))

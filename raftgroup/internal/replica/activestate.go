@@ -29,6 +29,7 @@ type activeState struct {
 	prompts       standingPrompts
 	replacement   replacement
 	earlyCampaign earlyCampaign
+	optionsRaise  *optionsRaise // nil until the options need a feature level
 
 	// A quiesced replica does not miss the rest.
 	hinted          commithint.Follower
@@ -39,8 +40,7 @@ type activeState struct {
 	preVotedAt      time.Time // when this replica last sent a pre-vote request
 	tieWonFor       uint64    // the term for which it has ignored a crossed pre-vote
 	reelection      reelection
-	idleSince       time.Time     // since when nothing is in flight here; zero: something is, or the replica is quiesced
-	optionsRaise    *optionsRaise // nil until the options need a feature level
+	idleSince       time.Time // since when nothing is in flight here; zero: something is, or the replica is quiesced
 	logEnds         appendflow.LogEnds
 	operatorsTerm   uint64 // the term that an operator's transfer has made this replica campaign for
 	campaignTicks   uint8  // ticks for which this replica, of a group just born, asks to lead
@@ -56,7 +56,7 @@ func (a *activeState) isSettled() bool {
 // and the snapshots that the replica's record names.
 func (a *activeState) isRestorable(lead id.Replica, term uint64, named [2]snapshot.Ref) bool {
 	return a.isSettled() && a.reads.isIdle() && a.senders.isIdle() && a.relay.IsIdle() && a.prompts.isIdle() && a.replacement.isIdle() &&
-		a.earlyCampaign.isRestorable(lead, term) && a.snaps.IsRestorable(named)
+		a.earlyCampaign.isRestorable(lead, term) && a.snaps.IsRestorable(named) && a.optionsRaise.isIdle()
 }
 
 // leaderState is the part of a replica's state that only a leader needs: who becomes

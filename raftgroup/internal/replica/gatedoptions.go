@@ -13,6 +13,9 @@ type optionsRaise struct {
 	blockedAt time.Time // when older nodes were last seen to prevent the raise for the genesis
 }
 
+// isIdle reports false while the wait for a member of unknown level runs, which outlasts the group's activity.
+func (r *optionsRaise) isIdle() bool { return r == nil || r.level.unknownSince.IsZero() }
+
 func optionsRaiseOf(g *Replica) *optionsRaise {
 	if g.optionsRaise == nil {
 		g.optionsRaise = new(optionsRaise)
