@@ -162,7 +162,7 @@ func TestAwaitedStructuresCostFewLookups(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer s.Close()
+				defer func() { _ = s.Close() }()
 				time.Sleep(s.cfg.Patience) // the first sweeps come sooner
 				e.set(func() {
 					for i := range awaited {
