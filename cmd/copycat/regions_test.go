@@ -43,7 +43,11 @@ func TestNodesShowsRoundTrips(t *testing.T) {
 		noError(c, c.Start(0))
 		c.healthy()
 		c.Stop(2)
-		expectLines(t, c.expect(0, "", "nodes"),
+		var nodes, trips strings.Builder
+		if code := c.start(c.Context(), []string{"nodes"}, &nodes, &trips); code != 0 || strings.Count(nodes.String(), "\n") != 1+5 {
+			t.Errorf("exit code %d; want 0, and only a heading and a line for each node on stdout:\n%s", code, &nodes)
+		}
+		expectLines(t, trips.String(),
 			`DATA CENTER +ROUND TRIP FROM virginia-1\nvirginia +local\nohio +(19|2\d)\.\d ms\nireland +(59|6\d)\.\d ms\ntokyo +(79|8\d)\.\d ms\noregon +unknown\n`)
 	})
 }
