@@ -69,7 +69,7 @@ func TestFiveRegions(t *testing.T) {
 			t.Fatal(err)
 		}
 		// expect puts each second, until the voters and the latency are as given or its patience ends.
-		expect := func(patience, wantMilliseconds time.Duration, wantVoters ...string) {
+		expect := func(patience, wantMillis time.Duration, wantVoters ...string) {
 			t.Helper()
 			for end := time.Now().Add(patience); ; time.Sleep(time.Second) {
 				began := time.Now()
@@ -77,11 +77,11 @@ func TestFiveRegions(t *testing.T) {
 					t.Fatal(err)
 				}
 				took, voters := time.Since(began), ordersVoters(c.Node(home))
-				if slices.Equal(voters, wantVoters) && (took-wantMilliseconds*time.Millisecond).Abs() < 3*time.Millisecond {
+				if slices.Equal(voters, wantVoters) && (took-wantMillis*time.Millisecond).Abs() < 3*time.Millisecond {
 					return
 				}
 				if time.Now().After(end) {
-					t.Fatalf("a put takes %v with voters in %v, want %d ms and %v", took, voters, wantMilliseconds, wantVoters)
+					t.Fatalf("a put takes %v with voters in %v, want %d ms and %v", took, voters, wantMillis, wantVoters)
 				}
 			}
 		}
