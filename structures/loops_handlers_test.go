@@ -144,6 +144,27 @@ func TestShutdownWaitsForASlowHandler(t *testing.T) {
 	}
 }
 
+func TestShortLeaveKeepsItsTimeForTheCleanup(t *testing.T) {
+	eachConsumer(t, func(t *testing.T, c *virtual.Cluster, work consumer) {
+		running := make(chan struct{})
+		result := start(func() error {
+			return work.consume(t.Context(), func(ctx context.Context) error {
+				close(running)
+				<-ctx.Done()
+				time.Sleep(1500 * time.Millisecond)
+				return ctx.Err()
+			})
+		})
+		<-running
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_ = c.Node(1).Leave(ctx) // the replicas may need longer to move
+		c.Shutdown(1)
+		expectClosed(t, result())
+		rig.Equal(t, work.unfinished(), 2)
+	})
+}
+
 func TestHandlerKeepsTheCallersDeadlineAndCancellation(t *testing.T) {
 	eachConsumer(t, func(t *testing.T, _ *virtual.Cluster, work consumer) {
 		deadline := time.Now().Add(time.Hour)

@@ -79,9 +79,18 @@ func (n *Node) endLoops(ctx context.Context, probe *quorumProbe) map[Promiser]id
 			intakes = append(intakes, task)
 		}
 	}
-	cancelAndWait(ctx, drainLimit, probe, intakes)
+	cancelAndWait(ctx, drainTime(ctx), probe, intakes)
 	cancelAndWait(ctx, loopLimit, probe, tasks)
 	return structures
+}
+
+// drainTime is drainLimit, or as much of it as ctx's deadline leaves beside loopLimit.
+func drainTime(ctx context.Context) time.Duration {
+	deadline, isSet := ctx.Deadline()
+	if !isSet {
+		return drainLimit
+	}
+	return min(drainLimit, time.Until(deadline)-loopLimit)
 }
 
 func cancelAndWait(ctx context.Context, limit time.Duration, probe *quorumProbe, loops []*farewell) {
