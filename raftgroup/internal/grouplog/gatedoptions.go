@@ -33,3 +33,8 @@ func (o GatedOption) Omit(c api.OptionsChange) api.OptionsChange {
 func (s *State) hasLevelFor(c api.OptionsChange) bool {
 	return !slices.ContainsFunc(GatedOptions[:], func(o GatedOption) bool { return o.IsIn(c) && s.Level < o.Level })
 }
+
+// IsAnyUncleared reports whether a gated option is set although a change clears it.
+func (s *State) IsAnyUncleared(c api.OptionsChange) bool {
+	return slices.ContainsFunc(GatedOptions[:], func(o GatedOption) bool { return o.IsIn(c) && !o.IsSet(c.Options) && o.IsSet(s.Options) })
+}

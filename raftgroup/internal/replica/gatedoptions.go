@@ -42,15 +42,12 @@ func awaitsGenesisOptions(g *Replica) bool {
 
 // prepareAlter returns a change in the form that the group's feature level allows. If there is none, it
 // proposes the raise and returns false, with the nodes that prevent it, if any. Clearing an option that is not set
-// raises nothing.
+// raises nothing: prepareAlter omits it, and the caller checks IsAnyUncleared once the rest is applied.
 func prepareAlter(g *Replica, c api.OptionsChange) (_ api.OptionsChange, ready bool, blocked *api.UpgradeError) {
 	for _, gated := range grouplog.GatedOptions {
 		switch {
 		case !gated.IsIn(c):
 		case !gated.IsSet(c.Options) && !gated.IsSet(g.state.Options):
-			if g.state.Term != g.rn.term() { // an earlier leader may have set it, in an entry that is not applied yet
-				return c, false, nil
-			}
 			c = gated.Omit(c)
 		case g.state.Level < gated.Level:
 			return c, false, optionsRaiseOf(g).level.raise(g, gated.Level)

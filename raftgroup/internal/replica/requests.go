@@ -186,11 +186,13 @@ func (ask Alter) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		reply(&grouppb.AlterResponse{Blockers: &grouppb.LevelBlockers{OldNodes: blocked.Nodes, UnknownNodes: blocked.Unknown}}, nil)
 		return
 	case !ready:
-		reply(nil, fmt.Errorf("group %s: %w: its feature level is being raised, or its leader is new", g.key, api.ErrBusy))
+		reply(nil, fmt.Errorf("group %s: %w: its feature level is being raised", g.key, api.ErrBusy))
 		return
 	}
 	g.records.commitRecord(g, grouplog.KindOptions, func(nonce [16]byte) wire.ProtoMessage { return change.Encode(nonce) }, func(o grouplog.Outcome, err error) {
 		switch {
+		case err == nil && o.OK && g.state.IsAnyUncleared(ask.Change):
+			err = fmt.Errorf("group %s: %w: an earlier entry has set an option that the change clears", g.key, api.ErrBusy)
 		case err != nil || o.OK:
 		case g.state.Deleted:
 			err = fmt.Errorf("group %s: %w: %w", g.key, wire.ErrGone, api.ErrDeleted)

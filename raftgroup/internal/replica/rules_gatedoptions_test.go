@@ -146,3 +146,27 @@ func TestOnlySettingAListRaisesTheLevel(t *testing.T) {
 	s.expectAll(grouplog.Level4, nil)
 	expectEntries(500)
 }
+
+// A new leader is in this position with the entries of its predecessor.
+func TestClearingDoesNotMissAListThatIsNotAppliedYet(t *testing.T) {
+	t.Parallel()
+	s := newListScene(t, grouplog.Level4, sceneList)
+	s.alterList(nil, 100)
+	answers := map[int]error{}
+	s.holdOnly(link{from: 1, to: 2}, link{from: 1, to: 3})
+	for i, list := range [][]string{sceneList, nil} {
+		change := api.OptionsChange{Options: api.Options{VoterDataCenters: list}, Fields: []api.Option{api.OptionVoterDataCenters}}
+		s.call(1, func(ctx context.Context) error {
+			_, err := Ask(ctx, s.replica(1), Alter{change})
+			answers[i] = err
+			return err
+		})
+	}
+	s.holdOnly()
+	s.await(time.Second, "both answers", func() bool { return len(answers) == 2 })
+	if answers[0] != nil || !errors.Is(answers[1], api.ErrBusy) {
+		t.Errorf("setting the list gives %v and clearing it %v, want nil and ErrBusy", answers[0], answers[1])
+	}
+	s.alterList(nil, 100)
+	s.expectAll(grouplog.Level4, nil)
+}
