@@ -102,6 +102,9 @@ func TestAdviceAfterASecondNewDisk(t *testing.T) {
 		c.Wipe(0)
 		noError(c, c.Start(0))
 		c.expect(0, "", "wait", "-timeout", "1m")
+		time.Sleep(10 * time.Second)
+		expectLines(t, c.on(2).expect(0, "", "nodes"), `oslo .* ann .* offline`)
+		expectLines(t, c.on(2).expect(0, "", "status"), `health +healthy`)
 		c.Wipe(1)
 		noError(c, c.Start(1))
 

@@ -136,7 +136,7 @@ func resolveDownNode(ctx context.Context, dir, text string) (id.Node, error) {
 			down = append(down, n.ID)
 		}
 	}
-	if len(down) == 0 { // a survey omits a node whose successor has taken over, but gossip remembers it for a while
+	if len(down) == 0 { // a survey can omit a node whose successor has taken over, but gossip remembers it for a while
 		status, _ := nodestatus.Ask(step, dir)
 		nodes := statustext.GossipedNodes(status)
 		for _, n := range nodes {

@@ -94,8 +94,11 @@ func (m *merger) listNodes(structures []Structure) (out []Node) {
 			out = append(out, *n)
 		}
 	}
-	all := slices.Clone(out)
-	out = slices.DeleteFunc(out, func(n Node) bool { return n.isReplaced(all) })
+	for i, n := range out {
+		if n.isReplaced(out) { // it stays listed, so that remove-node finds it by its name
+			out[i].State = Offline
+		}
+	}
 	slices.SortFunc(out, func(a, b Node) int {
 		return cmp.Or(cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID))
 	})

@@ -62,12 +62,13 @@ func TestCauseOfChangedDirectories(t *testing.T) {
 	}
 }
 
-func TestMergeOmitsAReplacedNode(t *testing.T) {
+// Every release's remove-node looks a name up among the nodes that are down.
+func TestReplacedNodeIsListedButNotBlamed(t *testing.T) {
 	c := Merge(Survey{Peers: []Peer{
 		{Node: Node{ID: "old", Name: "ann", Address: "ann:1"}, Err: ErrDown},
 		{Node: Node{ID: "new", Name: "ann", Address: "ann:1"}, Report: &Report{}},
 	}})
-	if len(c.Nodes) != 1 || c.Nodes[0].ID != "new" || c.Cause != nil {
+	if len(c.Nodes) != 2 || !c.Nodes[1].IsDown() || c.Nodes[1].State != Offline || c.Cause != nil {
 		t.Errorf("the nodes are %+v, and the cause is %+v", c.Nodes, c.Cause)
 	}
 }
