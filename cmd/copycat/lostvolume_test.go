@@ -117,6 +117,7 @@ func TestAdviceAfterASecondNewDisk(t *testing.T) {
 				t.Errorf("wrong advice %q in:\n%s", wrong, said)
 			}
 		}
+		c.on(2).expect(exitUnhealthy, "copycat remove-node -node "+second+" DIR", "status", "-check")
 		c.on(2).expect(0, "removed node "+second, "remove-node", "-yes", "-node", "bob", "DIR")
 		c.on(1).expect(0, "", "wait", "-timeout", "1m")
 	})

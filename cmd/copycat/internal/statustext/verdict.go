@@ -242,13 +242,14 @@ func printFeatures(out *display.Printer, keys *clusterstatus.Keys, c clusterstat
 
 // FirstCause returns the health of an unhealthy cluster and its first cause, as one line.
 func FirstCause(c clusterstatus.Cluster) string {
-	why := findings(c) + "; the status page has the details"
+	labels := labelNodes(c.Nodes)
+	why := labels.shorten(findings(c)) + "; the status page has the details"
 	switch {
-	case c.Cause != nil:
-		why = c.Cause.Text + " " + c.Cause.Remedy
+	case c.Cause != nil: // a remedy's commands need their IDs
+		why = labels.shorten(c.Cause.Text) + " " + c.Cause.Remedy
 	case len(c.Conditions) > 0:
 		first := c.Conditions[0]
-		why = fmt.Sprintf("%s on node %s: %s (%s)", first.Kind, clusterstatus.UniqueNames(c.Nodes).Of(first.Node), first.Cause, first.Remedy)
+		why = labels.shorten(fmt.Sprintf("%s on node %s: %s", first.Kind, clusterstatus.UniqueNames(c.Nodes).Of(first.Node), first.Cause)) + " (" + first.Remedy + ")"
 	}
-	return display.Printable(string(c.Health) + ": " + labelNodes(c.Nodes).shorten(why))
+	return display.Printable(string(c.Health) + ": " + why)
 }
