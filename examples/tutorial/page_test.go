@@ -103,7 +103,8 @@ func TestPageWorksInAnEmptyModule(t *testing.T) {
 		}
 	}
 	expectTests(7)
-	r.write("main.go", firstGroups(goBlock, r.steps[8])[1])
+	_, newMain, _ := strings.Cut(r.steps[8], "replace `main.go` with this")
+	r.write("main.go", firstGroups(goBlock, newMain)[0])
 	expectTests(8)
 	startTogether(t, filepath.Join(r.dir, "store"))
 }
