@@ -69,7 +69,7 @@ func TestFiveRegions(t *testing.T) {
 			t.Fatal(err)
 		}
 		// expect puts each second, until the voters and the latency are as given or its patience ends.
-		expect := func(patience, wantMillis time.Duration, wantVoters ...string) {
+		expect := func(patience time.Duration, wantMillis int, wantVoters ...string) {
 			t.Helper()
 			for end := time.Now().Add(patience); ; time.Sleep(time.Second) {
 				began := time.Now()
@@ -77,7 +77,7 @@ func TestFiveRegions(t *testing.T) {
 					t.Fatal(err)
 				}
 				took, voters := time.Since(began), ordersVoters(c.Node(home))
-				if slices.Equal(voters, wantVoters) && (took-wantMillis*time.Millisecond).Abs() < 3*time.Millisecond {
+				if slices.Equal(voters, wantVoters) && (took-time.Duration(wantMillis)*time.Millisecond).Abs() < 3*time.Millisecond {
 					return
 				}
 				if time.Now().After(end) {
