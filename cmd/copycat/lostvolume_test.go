@@ -102,7 +102,7 @@ func TestAdviceAfterASecondNewDisk(t *testing.T) {
 		c.Wipe(0)
 		noError(c, c.Start(0))
 		c.expect(0, "", "wait", "-timeout", "1m")
-		time.Sleep(10 * time.Second)
+		time.Sleep(10 * time.Second) // in virtual time, until all nodes see the former one down
 		expectLines(t, c.on(2).expect(0, "", "nodes"), `oslo .* ann .* offline`)
 		expectLines(t, c.on(2).expect(0, "", "status"), `health +healthy`)
 		c.Wipe(1)
@@ -117,7 +117,11 @@ func TestAdviceAfterASecondNewDisk(t *testing.T) {
 				t.Errorf("wrong advice %q in:\n%s", wrong, said)
 			}
 		}
-		c.on(2).expect(exitUnhealthy, "copycat remove-node -node "+second+" DIR", "status", "-check")
+		var status, complaint strings.Builder
+		code := c.on(2).start(c.Context(), []string{"status", "-check"}, &status, &complaint)
+		if want := "copycat remove-node -node " + second + " DIR"; code != exitUnhealthy || !strings.Contains(complaint.String(), want) {
+			t.Errorf("status -check: exit code %d and %q on stderr, want %d and %q", code, &complaint, exitUnhealthy, want)
+		}
 		c.on(2).expect(0, "removed node "+second, "remove-node", "-yes", "-node", "bob", "DIR")
 		c.on(1).expect(0, "", "wait", "-timeout", "1m")
 	})
