@@ -25,6 +25,7 @@ var cycles = flag.Int("cycles", 0, "how often TestSubscribeAndClose subscribes a
 type usage struct {
 	goroutines, files int
 	connections       int // for messages, of the nodes in it
+	spares            int // connections that wait for their first message
 	heap, objects     uint64
 }
 
@@ -45,6 +46,7 @@ func used(t testing.TB) (u usage) {
 		t.Fatal(err)
 	}
 	u.connections = strings.Count(stacks.String(), "/transport.(*outbox).write(")
+	u.spares = strings.Count(stacks.String(), "/transport.(*outbox).runSpare(")
 	return u
 }
 
@@ -199,7 +201,7 @@ func subscribeAndClose(t *testing.T, rounds, n int, nodes ...copycat.CopyCat) {
 		return ok && len(st.Voters) == len(nodes)
 	})
 	before := used(t)
-	for last := (usage{}); before.goroutines != last.goroutines || before.connections != last.connections; {
+	for last := (usage{}); before.goroutines != last.goroutines || before.connections != last.connections || before.spares != last.spares; {
 		last, before = before, used(t) // a connection that is being made counts in part
 	}
 	began := time.Now()
@@ -231,14 +233,15 @@ func subscribeAndClose(t *testing.T, rounds, n int, nodes ...copycat.CopyCat) {
 // A node has two connections for messages to each other one, but dials each only when it
 // first needs it: the catalog's leader, say, for its first heartbeat, a second after the
 // start. Such a one stays, with three goroutines and two files over both its ends.
+// Between followers, a spare with two goroutines and two files takes its place after five seconds.
 func noMore(t testing.TB, before usage, n, nodes int) {
 	t.Helper()
 	var after usage
 	ok := func() bool {
 		after = used(t)
-		dialed := after.connections - before.connections
-		return after.connections <= 2*nodes*(nodes-1) &&
-			after.goroutines <= before.goroutines+3*dialed && after.files <= before.files+2*dialed+2 &&
+		dialed, spares := after.connections-before.connections, after.spares-before.spares
+		return after.connections+after.spares <= 2*nodes*(nodes-1) &&
+			after.goroutines <= before.goroutines+3*dialed+2*spares && after.files <= before.files+2*(dialed+spares)+2 &&
 			after.heap <= before.heap+4<<20+uint64(n)*512 && after.objects <= before.objects+5000+uint64(n)
 	}
 	// The last goroutines of the subscriptions end just after their channels; and
