@@ -3,7 +3,7 @@ module github.com/copycat-replication/copycat/hashiraft
 go 1.26.0
 
 require (
-	github.com/copycat-replication/copycat v0.0.0-20270102160138-a8eed9d1e7cc
+	github.com/copycat-replication/copycat v0.0.0-20270103080639-e3e23dd46cfc
 	github.com/hashicorp/raft v1.7.3
 )
 
