@@ -97,12 +97,14 @@ func WithPreferredDataCenter(name string) AllocationOption {
 // then its neighbors, as NearestDataCenters does.
 //
 // The list only decides among placements that are equally well spread: no data center gets a second voter while
-// another has none. Unlisted data centers follow the listed ones. When a data center has been lost for ReplaceAfter,
-// the next takes its vote, and the vote returns once it has been back for as long, or for five minutes.
+// another has none, and a majority stays on established nodes. Unlisted data centers follow the listed ones.
+// ReplaceAfter after gossip has noticed the loss of a data center, the next takes its vote. The vote returns once
+// the data center has been back for ReplaceAfter, or for five minutes if that is shorter.
 // Pins still restrict, the preferred data center still gets a vote, and the leader still follows the callers.
 // In a cluster of two data centers the list has no effect.
 //
-// A list raises the structure to feature level 4. While older nodes remain, the error is an *UpgradeError.
+// A list raises the structure to feature level 4. Creating a structure with a list fails with an *UpgradeError while
+// any running node is older. Altering a structure fails only while an older node has one of its replicas.
 func WithVoterDataCenters(names ...string) AllocationOption {
 	names = slices.Clone(names)
 	return func(a *allocation) error {
@@ -117,7 +119,10 @@ func WithVoterDataCenters(names ...string) AllocationOption {
 // reports ConditionReadDelayTooShort. Zero, the default, turns it off, and the limit is 10 s.
 //
 // It needs no synchronized clocks, but each clock's rate must be right to within 1/12, and a clock must count
-// the time for which its machine is frozen. While older nodes remain, the error is an *UpgradeError.
+// the time for which its machine is frozen.
+//
+// A delay needs feature level 2. Creating a structure with a delay fails with an *UpgradeError while any running
+// node is older. Altering a structure fails only while an older node has one of its replicas.
 func WithReadDelay(d time.Duration) AllocationOption {
 	return func(a *allocation) error {
 		if d < 0 || d > raftgroup.MaxReadDelay {
