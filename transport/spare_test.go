@@ -1,6 +1,8 @@
 package transport
 
 import (
+	"net"
+	"strconv"
 	"testing"
 	"time"
 )
@@ -113,4 +115,40 @@ func TestSpareTakenDuringAStallMeasuresTheLinkAfterIt(t *testing.T) {
 			m.Errorf("the round trip is %v, known: %t", rtt, known)
 		}
 	})
+}
+
+// The spare's listener is no longer the node's process, but nothing has closed the spare yet.
+func TestSpareToAnEarlierProcessIsNotUsed(t *testing.T) {
+	inMesh(t, 2, nil, func(m *mesh) {
+		m.keepConnected(5 * time.Second)
+		m.mem.Stall() // so that node 1 does not see the spare end
+		cfg := m.nodes[2].cfg
+		closeTransport(m, m.nodes[2])
+		cfg.Incarnation++
+		cfg.Port = portOf(m, m.nodes[2])
+		next, err := New(cfg)
+		if err != nil {
+			m.Fatal(err)
+		}
+		defer closeTransport(m, next)
+		if _, err := next.Call(m.Context(), nodeID(1), 1, nil); err != nil {
+			m.Fatal(err)
+		}
+		if took := m.delivery(true); took > 10*meshOneWay {
+			m.Errorf("the first message to the new process took %v", took)
+		}
+	})
+}
+
+func portOf(t testing.TB, tr *Transport) int {
+	t.Helper()
+	_, text, err := net.SplitHostPort(tr.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	port, err := strconv.Atoi(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return port
 }
