@@ -240,7 +240,7 @@ func (t *Transport) shakeHands(ctx context.Context, me *identity, raw net.Conn, 
 		client := tls.Client(raw, clientTLS(me.tls, address))
 		if err := client.HandshakeContext(ctx); err != nil {
 			stop()
-			return nil, fmt.Errorf("TLS: %w", err)
+			return nil, tlsError{err}
 		}
 		secured = client
 	}

@@ -38,8 +38,9 @@ type route struct {
 
 	searches, checks task // by handshakes, and by large probes
 
-	hold     time.Duration // see minHold
-	returned time.Time     // to the direct link
+	hold       time.Duration // see minHold
+	returned   time.Time     // to the direct link
+	rejectedAt time.Time     // when a rejection last started a search from this path
 }
 
 // task runs one at a time, with pauses.
@@ -85,6 +86,8 @@ func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (*conn, e
 			return c, err
 		case current.Err() != nil:
 			continue
+		case isRejection(err):
+			p.onRejection()
 		case !isAnswer(err):
 			p.suspect()
 		}
@@ -261,7 +264,7 @@ func (p *peer) switchTo(from, to path) (switched bool) {
 		r.hold = minHold * t.cfg.PingInterval
 	}
 	r.change()
-	r.path = to
+	r.path, r.rejectedAt = to, time.Time{}
 	r.current, r.change = context.WithCancel(context.Background())
 	current, hold := r.current, r.hold
 	p.dialBackoff.reset()
