@@ -12,6 +12,7 @@
 // From cb21e0c4 on, RELEASE-skipped.* has three sites, two of which have skipped a snapshot, and rosters with an unused node.
 // From 3601e1d9 on, RELEASE-streams.* has a stream with an empty snapshot, and a log with an open poll.
 // From 9f4a5fb1 on, RELEASE-resume.* has a TypedMachine, a sharded store with a history, and an event log with a consumer.
+// RELEASE-newmap.* has a TypedMachine whose log changes a map that its snapshot lacks.
 // testdata/generate builds the writers against a release and produces its files. Never regenerate
 // them to make a test pass; add those of each new release.
 //
