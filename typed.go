@@ -24,6 +24,9 @@ type TypedMachine[S, C, R any] struct {
 	// Initial returns the state of a new structure. The default is the zero value. With JSON, a snapshot that is
 	// older than a map field restores it with the entries that Initial gives it, which must be the same in every process.
 	// Such a map is restored empty if it is tagged omitempty or omitzero. A field tagged `json:"-"` is restored as zero.
+	//
+	// Give a map that you add to an existing structure no entries here, and set them with a change. The log is
+	// replayed on those entries, so a later edit of them rewrites history and can drop acknowledged changes.
 	Initial func() S
 	// StateCodec must keep all of the state. The default is DefaultCodec. A state that JSONCodec would
 	// not bring back exactly, such as one with an int in an `any` or with an unexported field that is not

@@ -40,5 +40,8 @@ func (w *NewMapWarnings) LogTo(log *slog.Logger) {
 
 func warnOfNewMap(log *slog.Logger, field string) {
 	log.Warn("the snapshot lacks a map that Initial makes, so the restore has made it; "+
-		"if Apply rebuilds this map when it is nil, leave it out of Initial", "field", field)
+		"give a new map no entries in Initial, and set them with a change; "+
+		"if Apply rebuilds a new map when it is nil, leave it out of Initial; "+
+		"once changes have used the map, an edit of its entries in Initial rewrites history on replay; "+
+		"if CopyCat 0.10 or earlier applied those changes, this replay may drop some: see docs/reference/releases.md", "field", field)
 }

@@ -20,3 +20,13 @@ func TestEachNewMapIsLoggedOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestNewMapWarningSaysHowToKeepHistory(t *testing.T) {
+	var log strings.Builder
+	warnOfNewMap(slog.New(slog.NewTextHandler(&log, nil)), "Limits")
+	for _, advice := range []string{"no entries in Initial", "set them with a change", "rewrites history", "0.10 or earlier"} {
+		if !strings.Contains(log.String(), advice) {
+			t.Errorf("the warning lacks %q: %s", advice, &log)
+		}
+	}
+}
