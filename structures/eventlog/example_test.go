@@ -54,12 +54,19 @@ func ExampleLog_Consume() {
 	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Hostname: "127.0.0.1"})
 	check(err)
 	defer cc.Shutdown()
-	l, err := eventlog.Open[string](ctx, cc, "orders")
+
+	l, err := eventlog.Open[string](ctx, cc, "orders", eventlog.WithRetention(eventlog.Retention{MaxAge: time.Hour}))
 	check(err)
 	_, err = l.Append(ctx, "placed", "paid")
 	check(err)
+
+	for event, err := range l.Read(ctx, eventlog.Oldest) { // Follow would wait for more
+		check(err)
+		fmt.Println(event.Offset, event.Value)
+	}
+
 	bill := func(_ context.Context, e eventlog.Event[string]) error {
-		if fmt.Println(e.Offset, e.Value); e.Value == "paid" {
+		if fmt.Println("billing", e.Value); e.Value == "paid" {
 			stop() // a service would stop on a signal
 		}
 		return nil
@@ -80,5 +87,7 @@ func ExampleLog_Consume() {
 	// Output:
 	// 1 placed
 	// 2 paid
+	// billing placed
+	// billing paid
 	// billing continues at 3
 }

@@ -2,6 +2,7 @@ package kv_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -34,27 +35,8 @@ func Example() {
 	e, err := m.Get(ctx, "a") // linearizable: one round trip to the leader, then a local read
 	check(err)
 	fmt.Println(e.Value, e.Revision)
-
-	err = m.Txn(ctx, func(tx *kv.Txn[int]) error {
-		e, err := tx.Get("a")
-		if err != nil {
-			return err
-		}
-		return tx.Put("a", e.Value+1)
-	})
-	check(err)
-
-	for event, err := range m.Watch(copycat.RequireQuorum(ctx), kv.Key("a"), e.Revision+1) {
-		check(err)
-		fmt.Println(event.Type, event.Old.Value, event.New.Value)
-		if event.New.Value > 10 {
-			break
-		}
-	}
 	check(m.Close(ctx))
-	// Output:
-	// 10 1
-	// put 10 11
+	// Output: 10 1
 }
 
 func ExampleMap() {
@@ -68,6 +50,7 @@ func ExampleMap() {
 
 	m, err := kv.Open[int](ctx, cc, "stock")
 	check(err)
+	defer func() { check(m.Close(ctx)) }()
 	_, err = m.Put(ctx, "fruit/apples", 10)
 	check(err)
 
@@ -80,10 +63,40 @@ func ExampleMap() {
 		check(err)
 		fmt.Println(e.Key, e.Value)
 	}
-	_, err = m.Delete(ctx, "fruit/apples")
+
+	lease, err := m.Grant(ctx, 10*time.Second)
 	check(err)
-	check(m.Close(ctx))
-	// Output: fruit/apples 9
+	_, err = m.Put(ctx, "carts/berlin/apples", 2, kv.WithLease(lease.ID()))
+	check(err)
+	lost := make(chan error, 1)
+	go func() { lost <- lease.KeepAlive(ctx) }() // when it returns, grant a new lease and put the keys again
+
+	err = m.Txn(ctx, func(tx *kv.Txn[int]) error {
+		apples, err := tx.Get("fruit/apples")
+		if err != nil {
+			return err
+		}
+		return errors.Join(tx.Delete(apples.Key), tx.Put("sold/apples", apples.Value))
+	})
+	check(err)
+
+	for event, err := range m.Watch(copycat.RequireQuorum(ctx), kv.Key(e.Key), e.Revision+1) {
+		check(err)
+		if event.New == nil { // deleted or expired
+			fmt.Println(event.Key, "is gone, and was", event.Old.Value)
+			break
+		}
+		fmt.Println(event.Key, "is now", event.New.Value)
+	}
+
+	models, err := kv.Open[[]byte](ctx, cc, "models", kv.WithMaxValueBytes(6<<20))
+	check(err)
+	_, err = models.Put(ctx, "ranking", make([]byte, 2<<20))
+	check(err)
+	// Output:
+	// fruit/apples 9
+	// fruit/apples is now 9
+	// fruit/apples is gone, and was 9
 }
 
 func ExampleWatcher() {

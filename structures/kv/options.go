@@ -33,8 +33,8 @@ func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*op
 // and one such value.
 //
 // The first value over structures.MaxValueBytes raises the map to feature level 4, or fails with a
-// *copycat.UpgradeError while a node is too old. A large value delays the map's other writes, and a few fill the
-// default history: see [Map.SetHistory].
+// *copycat.UpgradeError while an older node has a replica of the map. A large value delays the map's other writes,
+// and a few fill the default history: see [Map.SetHistory].
 func WithMaxValueBytes(n int) Option { return base.WithMaxValueBytes[*options](n) }
 
 // WithSessionTTL sets how long keys put [WithSession] outlive this handle's process or connection: one

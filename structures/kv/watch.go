@@ -207,7 +207,8 @@ func (m *Map[T]) event(e kvstate.Event) (Event[T], error) {
 
 // SetHistory sets, for all handles, how many events the map retains for watches and [Map.ViewAt], and
 // how many bytes of keys and values they may hold. A new map retains 32,768 events and 16 MiB. The newest revision
-// stays for 15 s even if it is larger. Under the default limits, a purge also shortens the history then.
+// stays for 15 s even if it is larger. Under the default limits, the history also drops a large deletion once the
+// map has been unchanged for 15 s: more than 1 MiB, and more than the map's remaining data.
 func (m *Map[T]) SetHistory(ctx context.Context, events, bytes int) error {
 	limits, err := kvstate.NewRetention(events, bytes)
 	if err != nil {

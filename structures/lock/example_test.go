@@ -41,6 +41,15 @@ func Example() {
 	err = compact(hold.Context(), hold.Token()) // this context ends if the lock is lost
 	check(errors.Join(err, hold.Unlock(ctx)))
 	check(l.Close(ctx))
+
+	stock, err := kv.Open[int](ctx, cc, "stock")
+	check(err)
+	orders, err := lock.OpenSet(ctx, cc, "orders", lock.WithTTL(2*time.Second), lock.WithLabel("worker-1"))
+	check(err)
+	order, err := orders.Lock(ctx, "order-17")
+	check(err)
+	_, err = stock.Put(ctx, "order-17/apples", 2, kv.WithFence("order-17", order.Token())) // kv.ErrFenced after a higher token
+	check(errors.Join(err, order.Unlock(ctx)))
 	// Output:
 	// compacting with token 1
 }

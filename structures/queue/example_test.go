@@ -31,7 +31,8 @@ func start() (cc copycat.CopyCat, stop func()) {
 }
 
 func Example() {
-	ctx := context.Background()
+	ctx, cancel := context.WithCancel(context.Background()) // a program would use signal.NotifyContext
+	defer cancel()
 	cc, stop := start()
 	defer stop()
 
@@ -45,9 +46,32 @@ func Example() {
 	fmt.Println(job.Value, "attempt", job.Attempt)
 	check(job.Ack(ctx))
 
-	check(q.Close(ctx))
+	mail, err := queue.Open[string](ctx, cc, "mail", queue.WithDeduplicationWindow(time.Hour))
+	check(err)
+	first, err := mail.PutOnce(ctx, "order-17", "confirmation")
+	check(err)
+	again, err := mail.PutOnce(ctx, "order-17", "confirmation")
+	check(err)
+	fmt.Println(again == first)
+
+	resize := func(_ context.Context, image string) error {
+		fmt.Println("resizing", image)
+		cancel()
+		return nil
+	}
+	_, err = q.Put(ctx, "dog.jpg")
+	check(err)
+	err = q.Consume(ctx, 4, func(ctx context.Context, job *queue.Delivery[string]) error {
+		return resize(ctx, job.Value) // your own function
+	})
+	if !errors.Is(err, context.Canceled) {
+		check(err)
+	}
+	check(q.Close(context.Background()))
 	// Output:
 	// cat.jpg attempt 1
+	// true
+	// resizing dog.jpg
 }
 
 func ExampleQueue_PutAfter() {

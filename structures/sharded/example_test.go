@@ -51,6 +51,7 @@ func ExampleStore() {
 
 	store, err := sharded.Open[int](ctx, cc, "accounts", sharded.WithShards(2)) // on every server
 	check(err)
+	defer func() { check(store.Close(ctx)) }()
 	_, err = store.Put(ctx, "{42}/cash", 100)
 	check(err)
 
@@ -64,8 +65,22 @@ func ExampleStore() {
 	for _, e := range page.Entries {
 		fmt.Println(e.Key, e.Value)
 	}
-	check(store.Close(ctx))
-	// Output: {42}/cash 90
+
+	_, err = store.Batch().Put("{42}/cash", 10).Put("{42}/savings", 90).Commit(ctx, sharded.WithIdempotencyKey("open"))
+	check(err)
+
+	w, err := store.Watch(ctx, "{42}/", "") // the empty cursor means from now on
+	check(err)
+	defer w.Close()
+	_, err = store.Put(ctx, "{42}/cash", 100)
+	check(err)
+
+	event, err := w.Next(ctx)
+	check(err)
+	fmt.Println(event.Type, event.Key, event.Value)
+	// Output:
+	// {42}/cash 90
+	// put {42}/cash 100
 }
 
 func ExampleStore_Watch() {

@@ -30,10 +30,10 @@ func Example() {
 	_, err = v.Set(ctx, "info")
 	check(err)
 
-	e, err := v.Get(ctx)
+	level, err := v.Get(ctx)
 	check(err)
-	fmt.Println(e.Value, "at revision", e.Revision)
-	_, err = v.CompareAndSwap(ctx, e.Revision, "debug") // value.ErrConflict if another write came first
+	fmt.Println(level.Value, "at revision", level.Revision)
+	_, err = v.CompareAndSwap(ctx, level.Revision, "debug") // value.ErrConflict if another write came first
 	check(err)
 	check(v.Close(ctx))
 	// Output: info at revision 1

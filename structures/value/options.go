@@ -23,7 +23,7 @@ func WithKeyring(ring *copycat.Keyring) Option { return base.WithKeyring[*option
 // 16 KiB below Config.MaxProposalBytes.
 //
 // The first value over structures.MaxValueBytes raises the structure to feature level 4, or fails with a
-// *copycat.UpgradeError while a node is too old.
+// *copycat.UpgradeError while an older node has a replica of the value.
 func WithMaxValueBytes(n int) Option { return base.WithMaxValueBytes[*options](n) }
 
 // WithCodec replaces copycat.DefaultCodec.

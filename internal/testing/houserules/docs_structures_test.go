@@ -58,6 +58,38 @@ func pageOfStructure(t *testing.T, pkg string) (page, text string) {
 	return page, text
 }
 
+// TestStructurePagesAreOneProgram checks that one example runs all of a page's statements in the page's order.
+// A reader who pastes them one after another then gets a program that compiles and works.
+func TestStructurePagesAreOneProgram(t *testing.T) {
+	t.Parallel()
+	for _, pkg := range []string{"kv", "sharded", "lock", "queue", "eventlog"} { // the others share a page
+		page, text := pageOfStructure(t, pkg)
+		var statements []string
+		for _, block := range fencedBlock.FindAllStringSubmatch(text, -1) {
+			if block[1] == "go" && !strings.HasPrefix(block[2], "func ") {
+				statements = append(statements, unindent(block[2]))
+			}
+		}
+		file := "structures/" + pkg + "/example_test.go"
+		runsAll := func(example string) bool {
+			return containsInOrder(unindent(example), statements) && strings.Contains(example, "// Output:")
+		}
+		if len(statements) == 0 || !slices.ContainsFunc(strings.Split(readFile(t, file), "\nfunc "), runsAll) {
+			t.Errorf("%s: no example in %s runs the page's %d samples in their order", page, file, len(statements))
+		}
+	}
+}
+
+func containsInOrder(text string, parts []string) bool {
+	for _, part := range parts {
+		var found bool
+		if _, text, found = strings.Cut(text, part); !found {
+			return false
+		}
+	}
+	return true
+}
+
 func listedCalls(text string) (calls []string) {
 	for _, row := range rows(text, callColumn) {
 		for _, name := range quotedName.FindAllStringSubmatch(row[0], -1) {
