@@ -98,6 +98,13 @@ func (s *Simulation) Crash(node int) {
 	s.c.Crash(s.check(node))
 }
 
+// Kill ends a node's process, as SIGKILL does. Its connections are reset and new ones are refused, so the other nodes
+// notice at once. Its disk keeps all that was written. Its handles fail, but the test's goroutines go on.
+func (s *Simulation) Kill(node int) {
+	s.t.Helper()
+	s.c.Kill(s.check(node))
+}
+
 // Wipe crashes a node and replaces its disk with an empty one. Started again, it joins as a new node, for which
 // another one must be reachable.
 func (s *Simulation) Wipe(node int) {
