@@ -48,8 +48,9 @@ var errChannelsHidden = fmt.Errorf("%w: SubscribeToDataStructureWith needs a nod
 // a snapshot. If it is a structure's first subscriber, the base is empty, and replaces the initial state of later
 // subscribers. The log is compacted only while a subscriber with a copy runs.
 //
-// [WithAllocation] and [WithKeyring] work as in [SubscribeWith], whose errors this call shares. [WithFeed] and
-// [WithSessionTTL] are ErrInvalidOptions. Under [AllowStale], it is [Channels.Read] that waits for the stored copy.
+// [WithAllocation] and [WithKeyring] work as in [SubscribeWith], whose errors this call shares. [WithFeed],
+// [WithSessionTTL] and [WithEarlyExpiry] are ErrInvalidOptions.
+// Under [AllowStale], it is [Channels.Read] that waits for the stored copy.
 // The error is errors.ErrUnsupported if cc is a mock, or a wrapper that replaces the state machine in Subscribe.
 func SubscribeToDataStructureWith(ctx context.Context, cc CopyCat, id *ID, provider SnapshotProvider, opts ...SubscribeOption) (*Channels, error) {
 	local := channels.NewCopy(raftgroup.Provider(provider))

@@ -1,6 +1,7 @@
 package copycat
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -14,6 +15,25 @@ func WithSessionTTL(ttl time.Duration) SubscribeOption {
 	return func(r *subscribeRequest) error {
 		r.config.SessionTTL = ttl
 		return raftgroup.CheckSessionTTL(ttl)
+	}
+}
+
+// earlyExpiryTTL is the TTL of a session that expires early, unless WithSessionTTL sets another.
+const earlyExpiryTTL = 5 * time.Second
+
+// WithEarlyExpiry makes the subscription's session expire as soon as its node refuses connections, has restarted, or
+// has been silent for about a second. Between distant data centers, half a second can be enough.
+//
+// The session is then no lease: state machines may see its end before Session.Done is closed. Whatever its owner does
+// must be fenced, for example by ProposeInSession. A slow state machine does not end the session.
+//
+// The TTL still bounds how long an owner that is cut off believes in its session. It is five seconds, unless
+// WithSessionTTL sets it. While an earlier release than 0.12 leads the structure, only the TTL applies.
+func WithEarlyExpiry() SubscribeOption {
+	return func(r *subscribeRequest) error {
+		r.config.EarlyExpiry = true
+		r.config.SessionTTL = cmp.Or(r.config.SessionTTL, earlyExpiryTTL)
+		return nil
 	}
 }
 
@@ -49,7 +69,7 @@ func (s *Session) ID() SessionID { return (*raftgroup.Session)(s).ID() }
 
 // Done is closed when the session is lost or closed. With WithSessionTTL, that happens before any state
 // machine sees the end, even in a partition. A paused process cannot react in time, so guard external
-// resources with a fencing token, such as Commit.Serial.
+// resources with a fencing token, such as Commit.Serial. WithEarlyExpiry gives up that order.
 func (s *Session) Done() <-chan struct{} { return (*raftgroup.Session)(s).Done() }
 
 // Err is nil until Done is closed. Then it wraps ErrSessionEnded, and ErrClosed after Unsubscribe or Shutdown.

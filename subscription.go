@@ -80,6 +80,8 @@ func (r *subscribeRequest) configure(opts []SubscribeOption) error {
 	switch {
 	case r.forChannels && r.feed != nil:
 		return fmt.Errorf("%w: WithFeed needs a state machine: use SubscribeWith", ErrInvalidOptions)
+	case r.forChannels && r.config.EarlyExpiry:
+		return fmt.Errorf("%w: WithEarlyExpiry needs a state machine: use SubscribeWith", ErrInvalidOptions)
 	case r.forChannels && r.config.SessionTTL != 0:
 		return fmt.Errorf("%w: WithSessionTTL needs a state machine: use SubscribeWith", ErrInvalidOptions)
 	}

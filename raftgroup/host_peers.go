@@ -41,6 +41,7 @@ func (h *Host) PeerUp(node id.Node, incarnation uint64) {
 	h.rt.Disconnections.Remove(node)
 	h.rt.Restarts.Connected(node, incarnation, h.env.Clock.Now())
 	h.env.ForgetStopping(node)
+	h.rt.CheckOwner(node)
 	for _, g := range h.registry.replicas() {
 		if st := g.SharedStatus(); !st.Quiet && concerns(st, node) {
 			g.Post(replica.PeerUp{Node: node})
@@ -86,6 +87,7 @@ func concerns(st *GroupStatus, node id.Node) bool {
 // PeerDown, and may be wrong.
 func (h *Host) PeerRefused(node id.Node) {
 	h.rt.Refusals.Refused(node, h.env.Clock.Now())
+	h.rt.CheckOwner(node)
 	h.tellSuspected(node)
 }
 

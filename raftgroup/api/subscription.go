@@ -24,6 +24,8 @@ type SubscriptionConfig struct {
 	Progress Progress
 	// SessionTTL is the TTL of a Machine's sessions. Zero leaves their expiry to Config.SessionTimeout.
 	SessionTTL time.Duration
+	// EarlyExpiry lets a session with a TTL expire as soon as its node seems lost. See copycat.WithEarlyExpiry.
+	EarlyExpiry bool
 	// Keyring, if not nil, encrypts the structure. See copycat.WithKeyring.
 	Keyring *Keyring
 	// Relay subscribes a Machine to an encrypted structure without a keyring. It gets ciphertext, makes no

@@ -118,7 +118,8 @@ type Leadership[T any] struct {
 // Term returns the term, which also serves as a fencing token.
 func (l *Leadership[T]) Term() uint64 { return l.own.Token }
 
-// Done closes when the term ends. In a running process that is before the next term begins.
+// Done closes when the term ends. In a running process that is before the next term begins, unless the
+// handle has [WithFastFailover].
 func (l *Leadership[T]) Done() <-chan struct{} { return l.own.Done() }
 
 // Context returns a context that ends with the term. context.Cause says why.

@@ -25,9 +25,11 @@ const (
 	Level3 Level = 3
 	// Level4 adds the list of data centers for the voters, and the large values of the ready-made structures.
 	Level4 Level = 4
+	// Level5 adds the terms of hashiraft's leaders: their claims, and version 2 of its snapshots.
+	Level5 Level = 5
 
 	// MaxLevel is the level that this build supports.
-	MaxLevel = Level4
+	MaxLevel = Level5
 )
 
 // Level is the level that a group must have before an entry of this kind is appended.

@@ -9,6 +9,8 @@
 // later than the holder, because a quorum still followed the old leader after the keep-alive was sent. So
 // the holder's [Lease] ends before any leader proposes the expiry.
 //
+// A session that expires early does without that promise: the leader revokes it when its node seems lost.
+//
 // # Pauses
 //
 // A state machine may say that nothing relies on its lease. The holder then stops counting, tells the leader of

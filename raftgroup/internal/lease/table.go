@@ -97,6 +97,14 @@ func (t *Table) Renew(now time.Time, s *grouplog.Session, sent int64, pause bool
 	return true
 }
 
+// Revoke makes a session due for Expired, which the caller must call next. Only a session without a lease may be revoked.
+func (t *Table) Revoke(now time.Time, s *grouplog.Session) {
+	if t.grants[s.ID].expiring.IsZero() {
+		t.put(s.ID, grant{since: now.Add(-LeaderTerm(s.TTL)), listAt: now.Add(LeaderTerm(s.TTL))})
+		t.next = now
+	}
+}
+
 // Silence says since when the leader has not heard from the replica on a session's node. It is zero if it does.
 type Silence func(*grouplog.Session) time.Time
 

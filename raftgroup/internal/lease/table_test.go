@@ -199,3 +199,21 @@ func TestPausesAndRenewalsCountInTheOrderOfSending(t *testing.T) {
 	l.renew(time.Hour)
 	l.expiresAt(t, time.Hour+LeaderTerm(ttl))
 }
+
+func TestRevokedSessionExpiresAtOnce(t *testing.T) {
+	for _, paused := range []bool{false, true} {
+		l := newLeader()
+		l.step(0)
+		l.Renew(start.Add(time.Second), l.live[1], 1, paused)
+		l.step(time.Second)
+		l.Revoke(start.Add(2*time.Second), l.live[1])
+		if expired, checkpoint := l.step(2 * time.Second); !slices.Equal(expired, []uint64{1}) || checkpoint != nil {
+			t.Fatalf("paused %t: expires %v, with the checkpoint %v", paused, expired, checkpoint)
+		}
+		if l.renew(2 * time.Second) {
+			t.Errorf("paused %t: a revoked session was renewed", paused)
+		}
+		l.Revoke(start.Add(2*time.Second+expiryRetry/2), l.live[1]) // the suspicion lasts
+		l.expiresAt(t, 2*time.Second+expiryRetry)
+	}
+}

@@ -2,5 +2,6 @@
 // of quiesced groups with one ping per node, and says which groups to wake. [Pairs] lets the pings
 // check all those groups at a constant cost. [Refusals] remembers nodes
 // that refuse connections and [Silence] suspects distant nodes that stop sending, so that followers can
-// campaign before the election timeout. The caller sends the pings and wakes the groups.
+// campaign before the election timeout. [Owners] lists the nodes whose sessions expire early.
+// The caller sends the pings and wakes the groups.
 package liveness

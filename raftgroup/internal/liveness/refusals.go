@@ -66,14 +66,17 @@ func (r *Refusals) removeLocked(which func(*brokenNode) bool) {
 }
 
 // Refuses tells whether a node has refused a connection lately.
-func (r *Refusals) Refuses(node id.Node) bool {
+func (r *Refusals) Refuses(node id.Node) bool { return r.RefusedSince(node, time.Time{}) }
+
+// RefusedSince reports whether a node has refused a connection after t, and has not connected since.
+func (r *Refusals) RefusedSince(node id.Node, t time.Time) bool {
 	if !r.some.Load() {
 		return false
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	i, known := r.at(node)
-	return known && !r.list[i].since.IsZero()
+	return known && r.list[i].since.After(t)
 }
 
 // Next counts a tick: who is to be asked for once more.

@@ -31,7 +31,8 @@ const nearRoundTrips = 5
 func sparsePeriod(timeout int) int { return max(timeout/2, 1) }
 
 // Silence suspects nodes that stop sending: a distant one before an election timeout has passed, and a near
-// one after the shortest election timeout. Near nodes are monitored only where groups save heartbeats.
+// one after the shortest election timeout. Near nodes are monitored only where groups save heartbeats, or
+// for sessions that expire early.
 //
 // The host pings each monitored node on every tick, so a tick without any message from it means that
 // the round trip has grown. The limit follows the round trip and the longest recent stall. Silence
@@ -55,6 +56,10 @@ type monitored struct {
 	node                       id.Node
 	heard, followed, suspected atomic.Bool // the first two: since the last tick
 	streaming                  atomic.Bool // a message of a group has come since the last tick
+
+	// Written by Tick, and counted in ticks.
+	steady         atomic.Int64 // since the node was last overdue
+	suspectedAfter atomic.Int64 // the silence that led to the latest suspicion
 
 	// Owned by Tick, and counted in ticks.
 	age, nextOverdue int64
@@ -167,6 +172,14 @@ func (s *Silence) Suspects(node id.Node) bool {
 	return m != nil && !m.heard.Load() && m.suspected.Load()
 }
 
+// Witnesses reports whether one node has been heard, without being overdue, for as long as it took to suspect
+// another. The suspect's silence is then not caused by an outage of this host's own links.
+func (s *Silence) Witnesses(witness, suspect id.Node) bool {
+	w, _ := s.find(witness)
+	m, _ := s.find(suspect)
+	return w != nil && m != nil && w.steady.Load() >= m.suspectedAfter.Load()
+}
+
 // Tick counts a tick of the host.
 func (s *Silence) Tick(now time.Time) (f Findings) {
 	late := now.Sub(s.tickedAt) >= 2*s.cfg.TickInterval
@@ -185,7 +198,9 @@ func (s *Silence) Tick(now time.Time) (f Findings) {
 			m.nextOverdue = m.age + overduePause
 			f.Overdue = append(f.Overdue, m.node)
 		}
-		if s.isOverLimit(m) && !m.suspected.Swap(true) {
+		if s.isOverLimit(m) && !m.suspected.Load() {
+			m.suspectedAfter.Store(int64(m.silent))
+			m.suspected.Store(true)
 			f.Suspected = append(f.Suspected, m.node)
 		}
 		some = some || m.suspected.Load()
@@ -236,6 +251,11 @@ func (m *monitored) count(late bool, electionTicks int) {
 		m.excused--
 	default:
 		m.silent++
+	}
+	if m.silent >= overdueTicks {
+		m.steady.Store(0)
+	} else {
+		m.steady.Add(1)
 	}
 }
 

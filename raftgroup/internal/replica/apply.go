@@ -35,6 +35,7 @@ func (g *Replica) apply(m *raftpb.Message) {
 		g.tail.Add(e.GetIndex(), len(e.GetData()))
 		if g.state.Level > grouplog.LevelBase {
 			timingOf(g).followCheckpoints(g, e, o.Kind)
+			g.timing.early.onApplied(o.Kind)
 		}
 		if o.Kind != grouplog.KindBatch && followReadDelay(g) && g.state.Index < m.GetEntries()[len(m.GetEntries())-1].GetIndex() {
 			holdNext(g)

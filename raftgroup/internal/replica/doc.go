@@ -37,6 +37,7 @@
 //   - reclaimer (reclaim.go): disk space after a mass deletion.
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
+//   - earlyExpiry (earlyexpiry.go): sessions that end as soon as their node seems lost.
 //   - delayState (readdelay.go): hiding committed entries for the read delay.
 //   - optionsRaise (gatedoptions.go): the feature level that the options need.
 //   - earlyCampaign and quietness: elections and quiescence.

@@ -20,9 +20,12 @@ func (t *timing) expireLeases(g *Replica) time.Time {
 	if !g.leadsNow() || g.state.Term != t.term {
 		return time.Time{}
 	}
+	for _, s := range t.early.lostSessions(g) {
+		t.leases.Revoke(g.now, s)
+	}
 	expired, next := t.leases.Expired(g.now, g.state.Sessions.Live, func(s *grouplog.Session) time.Time { return silentSince(g, s) })
 	for _, session := range expired {
-		g.log.Debug("expiring session after its TTL", "session", session)
+		g.log.Debug("expiring session after its TTL, or the loss of its node", "session", session)
 		proposeOrRetry(g, grouplog.KindSessionExpire, &grouppb.SessionExpire{Session: session})
 	}
 	err := t.leases.Checkpoint(g.now, func(m *grouppb.LeaseCheckpoint) error {

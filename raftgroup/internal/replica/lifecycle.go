@@ -173,6 +173,7 @@ func (g *Replica) unlist() {
 		g.host.Pairs.Replace(g.status.Load(), nil)
 	}
 	g.disk.forgetAppends(g.host.unwritten)
+	stopOwnerWatch(g)
 	g.retired = true
 	g.health.Fail(fmt.Errorf("group %s: %w", g.key, api.ErrUnknownGroup))
 	late := g.mailbox.drain(g.host.unwritten)

@@ -162,6 +162,7 @@ func (g *Replica) fail(err error) {
 		g.quietness.tellNotLeading(g)
 	}
 	g.quietness.stopResting(g)
+	stopOwnerWatch(g)
 	if g.state != nil {
 		g.cursor.publish(g.state.Index) // it may stop while it applies, and what is settled is to be delivered
 	}

@@ -146,6 +146,8 @@ func (ss *sessions) openSession(g *Replica, sub *Session) {
 		}
 		if sub.IsProxy() {
 			grouplog.MarkProxy(&sub.nonce)
+		} else if sub.Config().EarlyExpiry {
+			grouplog.MarkEarlyExpiry(&sub.nonce)
 		}
 		ss.byNonce[sub.nonce], sub.firstAsked = sub, g.host.BootClock.Now()
 	}
@@ -258,8 +260,8 @@ func (ss *sessions) onSessionEnd(g *Replica, session uint64) {
 	delete(ss.bySession, session)
 	last, _, known := g.state.Sessions.Last(session)
 	lost := sub.prop.InFlight()
+	sub.port.EndSession(api.ErrSessionEnded) // first, so that the caller of a failed proposal sees why
 	sub.prop.Ended(last, known, g.now, sub.port.OutlivesSession, sub.settle)
-	sub.port.EndSession(api.ErrSessionEnded)
 	sub.opening = retry.Backoff{}
 	if !sub.finished {
 		g.log.Warn("session ended by the group", "session", session, "in_flight", lost)

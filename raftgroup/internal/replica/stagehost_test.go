@@ -39,6 +39,7 @@ type StageHost interface {
 
 	PeerUp(node id.Node, incarnation uint64)
 	PeerDown(node id.Node)
+	PeerRefused(node id.Node)
 	HandleMessage(from id.Node, m api.Message)
 	HandleCall(ctx context.Context, from id.Node, method uint16, request []byte) ([]byte, error)
 	HandleStream(ctx context.Context, to id.Node, request []byte, w io.Writer) error

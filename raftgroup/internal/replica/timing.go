@@ -26,6 +26,7 @@ type timing struct {
 	holdover clustertime.Holdover
 	alarm    time.Time
 	ledger   lease.Ledger
+	early    earlyExpiry
 
 	releasing retry.Backoff // see releaseKeys
 
@@ -56,6 +57,7 @@ func (t *timing) step(g *Replica) {
 	if g.state.Level > grouplog.LevelBase {
 		t.holdover.Now(g.now, g.state.Clock) // followers keep it running too, for when they lead
 	}
+	t.early.updateWatch(g)
 	if !g.state.Deleted {
 		for _, sub := range g.sessions.subs {
 			g.sessions.requestLevel(g, sub)

@@ -169,6 +169,9 @@ func (t *sessionSlot) Status() lease.HolderStatus {
 		Leader: st.LeaderNode, Term: st.Term, Running: !st.Failed && (!st.DiskFull || g.QuorumFull()), // then it writes into the reserve
 		Committed: st.Commit, Applied: t.progress.applied.Load(),
 	}
+	if t.cfg.EarlyExpiry { // a slow state machine must not end the session
+		status.Applied = g.Applied()
+	}
 	if user, ok := t.cfg.Machine.(ability.SessionUser); ok {
 		status.Unused = !user.ReliesOnSession()
 	}
