@@ -8,6 +8,10 @@
 // A snapshot is "\x89CCFSM\n", the version byte 1, three little-endian 64-bit numbers (the index before the
 // first log, the term, and the last applied index or 0), and what the FSM persisted. Without an import the term
 // tells what the creator's FSM held: 2 for nothing, 2^40 for perhaps something, and 1 if an older build created it.
+//
+// Leaders need feature level 5. Their changes begin with 2^64-1 as a uvarint. 'R' follows for a resignation, and 'C'
+// with the candidate for a claim. A candidate is its ID and its address, each after its length in 16 bits. From the first
+// claim on, snapshots have version 2: the leader's term, its session or 0, and the candidate precede the FSM's bytes.
 package hashiraft
 
 import (
@@ -35,8 +39,9 @@ var (
 // Group is an FSM's connection with its structure. It takes the place of *raft.Raft, on every node: there
 // is no need to find the leader. It is safe for concurrent use.
 type Group struct {
-	sub     *copycat.Subscription
-	machine *machine
+	sub      *copycat.Subscription
+	machine  *machine
+	campaign *campaign // nil without AsCandidate
 }
 
 // Option configures [Open].
@@ -44,6 +49,7 @@ type Option func(*options)
 
 type options struct {
 	imported  bool
+	candidate *candidate
 	subscribe []copycat.SubscribeOption
 }
 
@@ -77,6 +83,11 @@ func Open(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, fsm raft.FSM,
 	if cc == nil || id == nil || fsm == nil {
 		return nil, fmt.Errorf("%w: Open needs a node, an ID and an FSM", copycat.ErrConfig)
 	}
+	if o.candidate != nil {
+		if err := o.candidate.check(); err != nil {
+			return nil, err
+		}
+	}
 	if o.imported {
 		if err := awaitStructure(ctx, cc, id); err != nil {
 			return nil, fmt.Errorf("structure %s: wait for the import: %w", id, err)
@@ -103,7 +114,11 @@ func Open(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, fsm raft.FSM,
 		}
 		return nil, fmt.Errorf("structure %s: open: %w", id, err)
 	}
-	return &Group{sub: sub, machine: m}, nil
+	g := &Group{sub: sub, machine: m}
+	if o.candidate != nil {
+		g.campaign = &campaign{candidate: *o.candidate, sub: sub, terms: &m.terms, turn: make(chan struct{}, 1)}
+	}
+	return g, nil
 }
 
 func awaitStructure(ctx context.Context, cc copycat.CopyCat, id *copycat.ID) error {
@@ -125,13 +140,15 @@ func awaitStructure(ctx context.Context, cc copycat.CopyCat, id *copycat.ID) err
 
 // Apply is raft.Raft.Apply, except that it returns only when the future is complete. timeout bounds the
 // whole call, unless it is 0. The errors are those of copycat.Subscription.Propose.
+//
+// It works on every node, and is not fenced. For work that only the leader may do, use [Leader.Apply].
 func (g *Group) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 	return g.ApplyLog(raft.Log{Data: cmd}, timeout)
 }
 
 // ApplyLog is Apply for the Data and Extensions of a log. It ignores the other fields.
 func (g *Group) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture {
-	ctx, cancel := within(timeout)
+	ctx, cancel := within(context.Background(), timeout)
 	defer cancel()
 	return g.ApplyContext(ctx, log)
 }
@@ -139,16 +156,25 @@ func (g *Group) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture {
 // ApplyContext is ApplyLog with a context.
 func (g *Group) ApplyContext(ctx context.Context, log raft.Log) raft.ApplyFuture {
 	result, err := g.sub.Propose(ctx, encodeChange(log))
+	for g.campaign != nil && endedWithSession(err) { // a candidate's session ends with each short outage
+		result, err = g.sub.Propose(ctx, encodeChange(log))
+	}
 	if applied, ok := result.(future); ok && err == nil {
 		return applied
 	}
 	return future{err: err}
 }
 
+// endedWithSession reports whether a change was not committed only because its session has ended.
+func endedWithSession(err error) bool {
+	p, ok := errors.AsType[*copycat.ProposalError](err)
+	return ok && p.Err == copycat.ErrNeverCommitted // any other cause would be wrapped with it
+}
+
 // Barrier waits until the local FSM has applied everything that was committed before the call. It replaces
-// both raft.Raft.Barrier and VerifyLeader, and writes nothing to the log.
+// raft.Raft.Barrier, and VerifyLeader before a read. It writes nothing to the log.
 func (g *Group) Barrier(timeout time.Duration) raft.Future {
-	ctx, cancel := within(timeout)
+	ctx, cancel := within(context.Background(), timeout)
 	defer cancel()
 	return future{err: g.sub.ReadBarrier(ctx)}
 }
@@ -170,11 +196,11 @@ func (g *Group) Subscription() *copycat.Subscription { return g.sub }
 // Close ends the subscription, as copycat.Subscription.Unsubscribe does. The node keeps running.
 func (g *Group) Close(ctx context.Context) error { return g.sub.Unsubscribe(ctx) }
 
-func within(timeout time.Duration) (context.Context, context.CancelFunc) {
+func within(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if timeout <= 0 {
-		return context.WithCancel(context.Background())
+		return context.WithCancel(ctx)
 	}
-	return context.WithTimeout(context.Background(), timeout)
+	return context.WithTimeout(ctx, timeout)
 }
 
 // future is a complete raft.ApplyFuture.

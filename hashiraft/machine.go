@@ -16,8 +16,10 @@ import (
 )
 
 const (
-	magic   = "\x89CCFSM\n"
-	version = 1
+	magic = "\x89CCFSM\n"
+	// A snapshot has plainVersion until the first term begins, so that earlier releases can read it.
+	plainVersion = 1
+	termVersion  = 2
 	// maxBatch is hashicorp/raft's default MaxAppendEntries, which a BatchingFSM may rely on.
 	maxBatch = 64
 )
@@ -25,14 +27,22 @@ const (
 // header precedes the FSM's bytes in a snapshot.
 type header struct {
 	Offset  uint64 // indexes continue after it
-	Term    uint64 // of every log
+	Term    uint64 // of the logs before the first claim
 	Applied uint64
+	latest  term
 }
 
+// logTerm is the term that the next log carries.
+func (h header) logTerm() uint64 { return max(h.Term, h.latest.number) }
+
 func (h header) encode() []byte {
-	data := append([]byte(magic), version)
+	data := append([]byte(magic), plainVersion)
 	for _, n := range []uint64{h.Offset, h.Term, h.Applied} {
 		data = binary.LittleEndian.AppendUint64(data, n)
+	}
+	if h.latest.number != 0 {
+		data[len(magic)] = termVersion
+		data = h.latest.appendTo(data)
 	}
 	return data
 }
@@ -44,10 +54,15 @@ func readHeader(from io.Reader) (h header, _ error) {
 		return h, err
 	case err != nil || string(start[:len(magic)]) != magic:
 		return h, ErrWrongKind
-	case start[len(magic)] != version:
+	case start[len(magic)] != plainVersion && start[len(magic)] != termVersion:
 		return h, fmt.Errorf("%w: FSM snapshot of version %d", copycat.ErrNewerFormat, start[len(magic)])
 	}
-	err := binary.Read(from, binary.LittleEndian, &h)
+	var numbers [3]uint64
+	err := binary.Read(from, binary.LittleEndian, &numbers)
+	h = header{Offset: numbers[0], Term: numbers[1], Applied: numbers[2]}
+	if err == nil && start[len(magic)] == termVersion {
+		h.latest, err = readTerm(from)
+	}
 	return h, err
 }
 
@@ -80,6 +95,7 @@ type machine struct {
 	header  header        // zero before the first Capture or Restore
 	used    bool          // the FSM has been given a log or a snapshot
 	applied atomic.Uint64 // header.Applied, for other goroutines
+	terms   termBoard     // header.latest, likewise
 	// captureFailed forgives one failure. CopyCat asks again only if it needs the result as the structure's base.
 	captureFailed atomic.Bool
 }
@@ -91,13 +107,20 @@ func (m *machine) Apply(first uint64, changes [][]byte) []any {
 // ApplyCommit returns a future for each change.
 func (m *machine) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 	first, logs := m.header.Offset+c.First, make([]*raft.Log, 0, len(changes))
+	before := m.header.latest
 	for i, change := range changes {
+		// The serial rises after a restore, which the previous term does not.
+		nextTerm := max(c.Serial()+uint64(i), m.header.logTerm()+1)
+		if t, ok := m.header.latest.after(change, c.Session, nextTerm); ok {
+			m.header.latest = t // the FSM sees nothing of it
+			continue
+		}
+		m.used, m.header.Applied = true, first+uint64(i)
 		if log := decodeChange(change); log != nil {
-			log.Index, log.Term, log.AppendedAt = first+uint64(i), m.header.Term, c.Time
+			log.Index, log.Term, log.AppendedAt = first+uint64(i), m.header.logTerm(), c.Time
 			logs = append(logs, log)
 		}
 	}
-	m.used = true
 	results := make([]any, len(changes))
 	for batch := range slices.Chunk(logs, maxBatch) {
 		futures := make([]future, len(batch))
@@ -114,9 +137,26 @@ func (m *machine) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 			results[f.index-first] = f
 		}
 	}
-	m.header.Applied = first + uint64(len(changes)) - 1
 	m.applied.Store(m.header.Applied)
+	if m.header.latest != before {
+		m.terms.set(m.header.latest)
+	}
 	return results
+}
+
+// OnSession ends the term of a leader whose session has ended.
+func (m *machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
+	if change != copycat.SessionOpened && c.Session == m.header.latest.session {
+		m.endTerm()
+	}
+}
+
+// OnEpoch ends the term of the leader that a restored copy names. Its session may never be seen to end.
+func (m *machine) OnEpoch(copycat.Commit) { m.endTerm() }
+
+func (m *machine) endTerm() {
+	m.header.latest = m.header.latest.ended()
+	m.terms.set(m.header.latest)
 }
 
 func (m *machine) applyBatch(logs []*raft.Log) []any {
@@ -189,6 +229,7 @@ func (m *machine) Restore(from io.Reader) error {
 	}
 	m.header = h
 	m.applied.Store(h.Applied)
+	m.terms.set(h.latest)
 	return nil
 }
 
@@ -223,7 +264,7 @@ type sink struct {
 }
 
 func newSink(to io.Writer, h header) *sink {
-	return &sink{to: to, id: fmt.Sprintf("%d-%d", h.Term, h.Applied)}
+	return &sink{to: to, id: fmt.Sprintf("%d-%d", h.logTerm(), h.Applied)}
 }
 
 func (s *sink) Write(p []byte) (n int, _ error) {

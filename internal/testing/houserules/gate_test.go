@@ -33,6 +33,8 @@ var ungated = map[string]string{
 	"structures/internal/base.open":       "it refuses newer versions",
 	"structures/internal/base.Upgraded":   "it is the gate",
 
+	"hashiraft.win": "the program calls Lead",
+
 	"..RequireFeatureLevel":           "the program calls it",
 	"..AvailableFeatureLevel":         "it only reports",
 	"raftgroup.AvailableFeatureLevel": "it only reports",

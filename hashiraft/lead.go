@@ -1,0 +1,207 @@
+package hashiraft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/copycat-replication/copycat"
+)
+
+const (
+	// leadLevel is the feature level of claims, and of snapshots with a term.
+	leadLevel = 5
+	// resignedPause is how long a process leaves the next term to the others. It would otherwise win again,
+	// because it is the first to know of its resignation.
+	resignedPause = time.Second
+	// resignRetry separates the attempts to resign on a replica that refuses proposals.
+	resignRetry = 50 * time.Millisecond
+)
+
+// AsCandidate lets this process call [Group.Lead]. [Group.LeaderWithID] reports id and address while it leads.
+// CopyCat does not use them otherwise. Each may have 1,024 bytes, and id must not be empty.
+//
+// The subscription's session then has copycat.WithEarlyExpiry.
+func AsCandidate(id raft.ServerID, address raft.ServerAddress) Option {
+	return func(o *options) {
+		o.candidate = &candidate{id, address}
+		o.subscribe = append(o.subscribe, copycat.WithEarlyExpiry())
+	}
+}
+
+func (c candidate) check() error {
+	if c.id == "" || len(c.id) > maxNameBytes || len(c.address) > maxNameBytes {
+		return fmt.Errorf("%w: AsCandidate needs an ID of 1 to %d bytes, and an address of at most as many", copycat.ErrConfig, maxNameBytes)
+	}
+	return nil
+}
+
+// campaign is the state of a Group that was opened with AsCandidate.
+type campaign struct {
+	candidate
+	sub   *copycat.Subscription
+	terms *termBoard
+
+	// turn is held by the call of Lead that campaigns. If that leaves a claim behind, its withdrawal inherits the turn.
+	turn   chan struct{}
+	latest atomic.Pointer[Leader] // nil before this process's first term
+}
+
+// Lead waits until this process leads, and the FSM has applied all commands of earlier terms. While the process
+// leads, Lead returns its present Leader. ctx bounds the wait, not the term.
+//
+// The first call raises the structure to feature level 5, permanently. If a node with a replica is too old for
+// that, the error is a *copycat.UpgradeError. Without [AsCandidate] it is copycat.ErrConfig. Any other error
+// wraps that of ctx, or the reason why the subscription has ended.
+func (g *Group) Lead(ctx context.Context) (*Leader, error) {
+	if g.campaign == nil {
+		return nil, fmt.Errorf("%w: Lead needs a Group that was opened with AsCandidate", copycat.ErrConfig)
+	}
+	ctx, stop := g.sub.QuorumContext(ctx)
+	defer stop()
+	l, err := g.campaign.lead(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("lead: %w", err)
+	}
+	return l, nil
+}
+
+// LeaderWithID returns the address and the ID of the leader, as far as the local FSM has applied the log. Both are
+// empty while nobody leads, and after Done. A node that is cut off may still name a former leader.
+func (g *Group) LeaderWithID() (raft.ServerAddress, raft.ServerID) {
+	t := g.machine.terms.get()
+	if g.Err() != nil || g.campaign != nil && g.campaign.hasLost(t) {
+		return "", ""
+	}
+	return t.leader.address, t.leader.id
+}
+
+// hasLost reports whether a term was this process's, and has ended for it.
+func (c *campaign) hasLost(t term) bool {
+	l := c.latest.Load()
+	return l != nil && l.term == t.number && !l.leads()
+}
+
+func (c *campaign) lead(ctx context.Context) (*Leader, error) {
+	select {
+	case c.turn <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	l, claimedIn, err := c.win(ctx)
+	if claimedIn == nil {
+		<-c.turn
+		return l, err
+	}
+	go func() { // it ends with the session at the latest
+		defer func() { <-c.turn }()
+		inSession, cancel := during(c.sub, claimedIn)
+		defer cancel(nil)
+		resign(inSession, c.sub, claimedIn)
+	}()
+	return nil, err
+}
+
+// win campaigns until this process leads. If it fails with a claim that may yet commit, it returns that claim's session.
+func (c *campaign) win(ctx context.Context) (_ *Leader, claimedIn *copycat.Session, _ error) {
+	if last := c.latest.Load(); last != nil {
+		if last.leads() {
+			return last, nil, nil
+		}
+		if err := c.await(ctx, last.over, nil); err != nil {
+			return nil, nil, err
+		}
+	}
+	if err := c.sub.RequireFeatureLevel(ctx, leadLevel); err != nil {
+		return nil, nil, err
+	}
+	for {
+		session, err := c.awaitVacancy(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
+		// The result arrives once the FSM has applied the claim, and so all commands before it.
+		_, err = c.sub.ProposeInSession(ctx, session.ID(), c.claim())
+		committed := err == nil || errors.Is(err, copycat.ErrNoResult)
+		switch t := c.terms.get(); {
+		case session.Err() != nil: // its end also ends any term that the claim has begun
+		case committed && t.session == session.ID():
+			l := newLeader(c.sub, c.terms, session, t.number)
+			c.latest.Store(l)
+			return l, nil, nil
+		case committed, errors.Is(err, copycat.ErrProposalExpired): // another claim came first, or this one timed out
+		case errors.Is(err, copycat.ErrOutcomeUnknown):
+			return nil, session, err
+		default:
+			return nil, nil, err
+		}
+	}
+}
+
+// awaitVacancy waits until the subscription has a session and nobody leads.
+func (c *campaign) awaitVacancy(ctx context.Context) (*copycat.Session, error) {
+	for {
+		session, err := c.sub.Session(ctx)
+		if err != nil {
+			return nil, err
+		}
+		t, changed := c.terms.watch()
+		if t.session == 0 {
+			return session, nil
+		}
+		if err := c.await(ctx, changed, session.Done()); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// await waits until one of two channels is closed. It fails if ctx or the subscription ends first.
+func (c *campaign) await(ctx context.Context, one, other <-chan struct{}) error {
+	select {
+	case <-one:
+	case <-other:
+	case <-c.sub.Done():
+		return c.sub.Err()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return nil
+}
+
+// during returns a context that ends with a session, or when the FSM stops. Its cause is then raft.ErrLeadershipLost.
+func during(sub *copycat.Subscription, session *copycat.Session) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(context.Background())
+	go func() {
+		select {
+		case <-session.Done():
+		case <-sub.Done():
+		case <-ctx.Done():
+		}
+		cancel(raft.ErrLeadershipLost)
+	}()
+	return ctx, cancel
+}
+
+// resign proposes a resignation until it has committed, or inSession has ended. A session's changes keep their order,
+// so the resignation follows any claim or command whose call has returned, even with an unknown outcome.
+func resign(inSession context.Context, sub *copycat.Subscription, session *copycat.Session) (committed bool) {
+	for inSession.Err() == nil {
+		_, err := sub.ProposeInSession(inSession, session.ID(), append([]byte(nil), resignation...))
+		if err == nil || errors.Is(err, copycat.ErrNoResult) {
+			return true
+		}
+		pause(inSession, resignRetry)
+	}
+	return false
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
