@@ -15,6 +15,7 @@ type Directory[Hosted any] interface {
 	DelayedLinks
 	DegradedLinks
 	DownVoters
+	VotingDataCenters
 	Successors
 	ChangePublisher[Hosted]
 	Rebuilds
@@ -34,6 +35,10 @@ type DegradedLinks interface{ Degraded() []id.Node }
 type DownVoters interface {
 	DownVoters(in func(dataCenter string) bool) []id.Node
 }
+
+// VotingDataCenters names the cluster's data centers that have voting nodes, whether those run or are down.
+// The names are spelled as in the directory's nodes.
+type VotingDataCenters interface{ VotingDataCenters() []string }
 
 // Successors reports whether a node is down, a live node that can take its votes runs in its place, and a group with
 // these voters may replace it at once.

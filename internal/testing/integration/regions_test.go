@@ -128,6 +128,39 @@ func TestVoteLeavesALostRegionAndReturns(t *testing.T) {
 	})
 }
 
+// The new list moves the leader's own vote too, so a second leader has to finish the change.
+func TestChangedListTakesEffectAtOnce(t *testing.T) {
+	simulateRegions(t, func(t *testing.T, c regionCluster) {
+		id := copycat.NamedID("m")
+		rig.Is(t, c.Node(0).CreateDataStructure(t.Context(), id, listOf("abc")), nil)
+		time.Sleep(2 * regionReplaceAfter)
+		began := time.Now()
+		rig.Is(t, c.Node(0).AlterDataStructure(t.Context(), id, listOf("edc")), nil)
+		c.await(id, "edc", "cde")
+		if took := time.Since(began); took >= regionReplaceAfter {
+			t.Errorf("the votes have moved after %v", took)
+		}
+	})
+}
+
+func TestListedStructureQuiescesBesideAFullDisk(t *testing.T) {
+	simulateRegions(t, func(t *testing.T, c regionCluster) {
+		id := copycat.NamedID("m")
+		c.FillDisk(1, 0)
+		time.Sleep(regionReplaceAfter)
+		rig.Is(t, c.Node(0).CreateDataStructure(t.Context(), id, listOf("abcd")), nil)
+		time.Sleep(30 * time.Second)
+		for range 70 { // the leader asks twice more in this time
+			if s, _ := c.Node(0).DataStructureStatus(id); !s.Quiet || !strings.Contains(s.Waits, "disk full") {
+				t.Fatalf("the %s is quiesced: %t, and waits for %q", s.Role, s.Quiet, s.Waits)
+			}
+			time.Sleep(2 * time.Second)
+		}
+		c.FreeDisk(1)
+		c.await(id, "abcd", "abc")
+	})
+}
+
 func TestCopiesOfAStructureKeepItsList(t *testing.T) {
 	simulateRegions(t, func(t *testing.T, c regionCluster) {
 		ctx, cc, store := t.Context(), c.Node(0), new(memstore.Store)

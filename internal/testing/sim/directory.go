@@ -58,6 +58,16 @@ func (d fullDirectory) DownVoters(in func(dataCenter string) bool) (down []id.No
 	return down
 }
 
+// VotingDataCenters implements ability.VotingDataCenters.
+func (d fullDirectory) VotingDataCenters() (names []string) {
+	for _, o := range d.n.s.nodes {
+		if !o.gone && !slices.Contains(names, o.dc) {
+			names = append(names, o.dc)
+		}
+	}
+	return names
+}
+
 // SkipsReplaceAfter implements ability.Successors. A simulated node has no address that another could take.
 func (fullDirectory) SkipsReplaceAfter(id.Node, []id.Node) bool { return false }
 

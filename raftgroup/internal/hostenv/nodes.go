@@ -51,6 +51,14 @@ func (c *Config) DownVoters(in func(dataCenter string) bool) []id.Node {
 	return nil
 }
 
+// VotingDataCenters is that of ability.VotingDataCenters, if the directory has it.
+func (c *Config) VotingDataCenters() []string {
+	if directory, ok := c.Directory.(ability.VotingDataCenters); ok {
+		return directory.VotingDataCenters()
+	}
+	return nil
+}
+
 // SkipsReplaceAfter is that of ability.Successors, if the directory has it.
 func (c *Config) SkipsReplaceAfter(node id.Node, st *grouplog.State) bool {
 	var voters []id.Node

@@ -58,6 +58,9 @@ func (w *Watch[T]) NodesChanged(dir api.Directory, removed func(id.Node) bool, d
 	if changed {
 		w.version++
 	}
+	if changed || w.uptimes == nil {
+		w.uptimes = w.uptimes.next(nodes, now)
+	}
 	return c, changed
 }
 

@@ -48,6 +48,7 @@ type Watch[T comparable] struct {
 	changedAt time.Time    // when a change last mattered to placement
 	quiet     atomic.Int64 // groups that rest; written under mu
 
+	uptimes  uptimes          // as of the last look
 	degraded []id.Node        // as of the last look
 	down     map[DownNode]int // how many leaders have quiesced without each
 	returned []id.Node        // those of them that have been heard since the last look
@@ -62,6 +63,7 @@ type Watcher[T comparable] interface {
 	IsEmpty() bool
 	NodesVersion() uint64
 	NodesChangedSince(t time.Time) bool
+	Uptime(node id.Node, now time.Time) time.Duration
 	Add(g T, relies []ReliedNode, down []DownNode, by Quiesced) bool
 	Wake(g T) (suspect id.Node)
 	Suspect(node id.Node)

@@ -10,8 +10,8 @@ import (
 )
 
 // followList moves a vote to a listed data center that has fewer voters than the plan gives it. It comes after all
-// other moves, and never costs any spread. Each data center waits by itself, so one that keeps failing gets no vote
-// and does not delay the others.
+// other moves, and never costs any spread. Only a data center that has just returned waits, so one that keeps failing
+// gets no vote and does not delay the others.
 func (v *View) followList(d *Decision) bool {
 	if len(v.listed) == 0 || d.Better || v.isOfTwoNodes() {
 		return false
@@ -31,7 +31,7 @@ func (v *View) followList(d *Decision) bool {
 			continue
 		}
 		d.Awaited = append(d.Awaited, center)
-		if old == 0 && v.AwaitedLong[center] {
+		if old == 0 && v.hasSteadyNode(center) {
 			old, target = donor, node
 		}
 	}
@@ -50,6 +50,37 @@ func (v *View) followList(d *Decision) bool {
 	d.Better = true
 	v.moveVote(d, old, target, needed)
 	return true
+}
+
+func (v *View) hasSteadyNode(center string) bool {
+	return slices.ContainsFunc(v.usable, func(n placement.Node) bool { return n.DataCenter == center && v.IsSteady(n.ID) })
+}
+
+// keepListInOutage adapts the input of package placement, which ignores the list if the nodes are in exactly two data
+// centers. That is right for a cluster of two, but not for a larger one of which only two are usable at present.
+// In that case the result has a node for a third data center, and pins that keep all replicas off that node.
+//
+// Only the cluster's nodes show that there is a third data center. A name in the list may be stale.
+func (v *View) keepListInOutage(nodes []placement.Node, opt placement.Options) ([]placement.Node, placement.Options) {
+	if len(opt.VoterDataCenters) == 0 || v.Sites != nil {
+		return nodes, opt
+	}
+	var usable []string
+	for _, n := range nodes {
+		if !slices.Contains(usable, n.DataCenter) {
+			usable = append(usable, n.DataCenter)
+		}
+	}
+	if len(usable) != 2 || !opt.Allows(usable[0]) || !opt.Allows(usable[1]) {
+		return nodes, opt
+	}
+	for _, name := range v.VotingDataCenters() {
+		if !slices.Contains(usable, name) {
+			opt.PinnedDataCenters = usable
+			return append(slices.Clone(nodes), placement.Node{DataCenter: name}), opt
+		}
+	}
+	return nodes, opt
 }
 
 // isConfined reports whether the options put several voters into one data center on purpose.
@@ -71,7 +102,7 @@ func (v *View) lackOfListed(voters []id.Node) (lack int) {
 }
 
 // donorFor returns the voter whose vote can move to a node at no cost in spread, or 0. Its data center has more
-// voters than planned. The leader comes last, because its successor would begin all waits again.
+// voters than planned. The leader comes last, because it must first transfer the leadership.
 func (v *View) donorFor(node id.Node, now []id.Node) (donor id.Replica) {
 	for i, r := range v.Voters {
 		if slices.Contains(v.plan.Voters, now[i]) || v.beside(now[i], now) <= v.beside(now[i], v.plan.Voters) {
@@ -130,11 +161,21 @@ func (v *View) whyNoVoterIn(name string) string {
 	case !v.Options.Placement().Allows(name):
 		return "it is not among the pinned ones"
 	case len(there) == 0:
-		return "no node there takes a replica"
+		return "no node there takes a replica" + v.refusalNote(name)
 	case len(v.listed) == 0:
 		return "the list has no effect with two data centers"
 	case slices.ContainsFunc(there, func(n placement.Node) bool { return n.Newcomer }):
 		return "a majority stays on established nodes until its nodes are older"
 	}
 	return "a voter there would worsen the spread"
+}
+
+// refusalNote says, for people, why an avoided node in a data center has not got a replica.
+func (v *View) refusalNote(center string) string {
+	for _, n := range v.Nodes {
+		if why := v.Refusals[n.ID]; why != "" && v.Avoided[n.ID] && placement.SameDataCenter(n.DataCenter, center) {
+			return fmt.Sprintf("; node %s was asked: %s", n.ID, why)
+		}
+	}
+	return ""
 }

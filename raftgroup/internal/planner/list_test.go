@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -88,15 +90,71 @@ func TestNextListedDataCenterReplacesAVoter(t *testing.T) {
 	}
 }
 
+// The first three nodes vote, and all nodes in data center a are down.
+func TestListDecidesTheMajorityDuringAnOutage(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		centers, list, want string
+		opt                 grouplog.Options
+	}{
+		"the lost vote":                     {centers: "bcaabc", list: "abc", want: "bbc"},
+		"the lost vote, in the other order": {centers: "bcaabc", list: "acb", want: "bcc"},
+		"the lost data center is unlisted":  {centers: "bcaabc", list: "cb", want: "bcc"},
+		"a list that has changed meanwhile": {centers: "bbccaa", list: "cba", want: "bcc"},
+		"the preferred one goes first":      {centers: "bcaabc", list: "abc", want: "bcc", opt: grouplog.Options{PreferredDataCenter: "c"}},
+		"the preferred one is down":         {centers: "bcaabc", list: "abc", want: "bbc", opt: grouplog.Options{PreferredDataCenter: "a"}},
+		"pins still restrict":               {centers: "bbbcca", list: "cba", want: "bbb", opt: grouplog.Options{PinnedDataCenters: []string{"a", "b"}}},
+		"a stale name is no outage":         {centers: "bccb", list: "abc", want: "bcc"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for seed := range uint64(12) {
+				s := listScene(t, seed, c.centers, c.list, c.opt)
+				for _, n := range s.nodes {
+					s.dead[n.ID] = n.DataCenter == "a"
+				}
+				s.lost[3] = s.dead[s.on[3]]
+				s.settle()
+				s.expectVotersIn(c.want)
+				if s.next > 5 {
+					s.fail("more than one new replica was made")
+				}
+			}
+		})
+	}
+}
+
+func TestListHasNoEffectOnAPrimaryAndItsStandby(t *testing.T) {
+	t.Parallel()
+	s := listScene(t, 1, "bccba", "abc", grouplog.Options{})
+	s.dead[s.nodes[4].ID] = true
+	v := s.survey()
+	v.Sites = map[id.Node]string{s.on[1]: "b", s.on[2]: "c", s.on[3]: "c", s.nodes[3].ID: "b"}
+	if d := v.Decide(); !d.Settled() {
+		t.Errorf("the former third site gives the list an effect: %+v", d)
+	}
+}
+
+// If Raft left the joint configuration by itself, the demoted leader would step down and the group would wait for an election.
+func TestSoleVoterDemotesItselfInAnExplicitJointChange(t *testing.T) {
+	t.Parallel()
+	s := listScene(t, 1, "xay", "a", grouplog.Options{Voters: 1, LearnersPerDataCenter: 1})
+	s.on = map[id.Replica]id.Node{1: s.nodes[0].ID, 2: s.nodes[1].ID}
+	s.conf.Voters, s.conf.Learners = []uint64{1}, []uint64{2}
+	d := s.survey().Decide()
+	if replaced(d)[1] != 2 || d.Change[1].GetType() != raftpb.ConfChangeAddLearnerNode || !d.StayJoint {
+		t.Errorf("the leader's vote moves with %+v", d)
+	}
+}
+
 func TestEachListedDataCenterWaitsByItself(t *testing.T) {
 	t.Parallel()
 	s := listScene(t, 1, "xycab", "abc", grouplog.Options{})
 	v := s.survey()
-	v.AwaitedLong = nil
+	v.IsSteady = func(id.Node) bool { return false }
 	if d := v.Decide(); !slices.Equal(d.Awaited, []string{"a", "b"}) || d.Settled() || len(d.Place) > 0 || !strings.Contains(d.Waits, "data center a") {
 		t.Errorf("before the wait: %+v", d)
 	}
-	v.AwaitedLong = map[string]bool{"b": true}
+	v.IsSteady = func(n id.Node) bool { return n == s.nodes[4].ID }
 	if d := v.Decide(); !slices.Equal(d.Place, []id.Node{s.nodes[4].ID}) {
 		t.Errorf("after the wait of b alone: %+v", d)
 	}

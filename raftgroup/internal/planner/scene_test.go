@@ -73,9 +73,13 @@ func (s *scene) survey() *View {
 		Silent: map[id.Replica]bool{}, Avoided: s.rests, GivenUp: map[id.Node]int{}, Refusals: map[id.Node]string{}, Unreachable: map[id.Replica]bool{},
 		HasWritten: map[id.Replica]bool{}, Internal: s.internal, Removed: s.removed,
 	}
-	v.AwaitedLong = map[string]bool{}
-	for _, name := range s.opt.VoterDataCenters {
-		v.AwaitedLong[name] = true
+	v.IsSteady = func(id.Node) bool { return true }
+	v.VotingDataCenters = func() []string {
+		var names []string
+		for _, n := range s.nodes {
+			names = append(names, n.DataCenter)
+		}
+		return names
 	}
 	for n, times := range s.asked {
 		if v.Refusals[n] = "no"; times >= oftenAsked {

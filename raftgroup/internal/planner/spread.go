@@ -249,7 +249,7 @@ func (v *View) unmetWish() string {
 	case spread.DataCenters < min(int(v.Options.DataCenters), len(now)):
 		return fmt.Sprintf("voters in %d of %d desired data centers: no node in another one takes a replica", spread.DataCenters, v.Options.DataCenters)
 	case want != "" && !slices.ContainsFunc(now, v.isPreferred):
-		return fmt.Sprintf("no voter in data center %s, where the leader is to be: no node there takes a replica", want)
+		return fmt.Sprintf("no voter in data center %s, where the leader is to be: no node there takes a replica%s", want, v.refusalNote(want))
 	default:
 		return v.unmetList(now)
 	}

@@ -31,6 +31,7 @@ type View struct {
 	Nodes             []Node              // by gossip's word; the order is that of their IDs
 	Sites             map[id.Node]string  // of the voting nodes, also those that are down; nil unless the group should have a copy in two sites
 	Avoided           map[id.Node]bool    // asked to hold a replica, and did not get one
+	Retried           map[id.Node]bool    // if avoided, the leader asks them again even while the group is quiesced
 	GivenUp           map[id.Node]int     // asked again and again, avoided now or not: how often they were; others have 0
 	Refusals          map[id.Node]string  // what nodes that were asked to hold a replica said last
 	Stopped           map[id.Replica]bool // their node says that they have stopped, or they hang
@@ -49,7 +50,6 @@ type View struct {
 	Internal          bool                // no user asked for this number of voters: the catalog
 	MayMove           bool                // a better membership has been possible for long enough
 	MayRespread       bool                // the same for a move that guards against the loss of a data center, which waits less
-	AwaitedLong       map[string]bool     // data centers that have been in Decision.Awaited for long enough
 	Unneeded          map[id.Replica]bool // learners that nobody has needed for long enough
 	Misplaced         map[id.Replica]bool // the same, for long enough where the options do not allow one
 	LeadElsewhereLong bool                // the lead could have been where the options wish for it for long enough
@@ -63,6 +63,11 @@ type View struct {
 	WriteWaits func() map[id.Replica]time.Duration
 	// DownVoters lists the voting nodes of some data centers that are down, and are expected to return. It may be nil.
 	DownVoters func(in func(dataCenter string) bool) []id.Node
+	// IsSteady reports whether a node has been up for long enough that the list may move a vote to its data center.
+	// It and VotingDataCenters are called only if the options have a list.
+	IsSteady func(id.Node) bool
+	// VotingDataCenters names the data centers that have voting nodes, including those that are down.
+	VotingDataCenters func() []string
 
 	Voters []id.Replica // derived by Decide, like what follows
 	good   []id.Replica // voters that stay
@@ -141,9 +146,9 @@ func (v *View) Decide() Decision {
 }
 
 // hasAvoided reports whether a node is left alone for a while: what is best without
-// it need not be when it is asked again, and nothing but time brings that up.
+// it need not be when it is asked again, and nothing but time brings that up. A Retried node does not count.
 func (v *View) hasAvoided() bool {
-	return slices.ContainsFunc(v.Nodes, func(n Node) bool { return v.Avoided[n.ID] && !n.Leaving })
+	return slices.ContainsFunc(v.Nodes, func(n Node) bool { return v.Avoided[n.ID] && !v.Retried[n.ID] && !n.Leaving })
 }
 
 // derive finds out who may hold a voter, and which voters are to be replaced.
@@ -158,8 +163,9 @@ func (v *View) derive() {
 	}
 	v.capVoters()
 	var order []id.Node
-	v.plan, order = placement.Rank(v.Structure, v.usable, v.Options.Placement())
-	v.listed = v.Options.Placement().Listed(v.usable)
+	nodes, opt := v.keepListInOutage(v.usable, v.Options.Placement())
+	v.plan, order = placement.Rank(v.Structure, nodes, opt)
+	v.listed = opt.Listed(nodes)
 	v.rank = make(map[id.Node]int, len(order))
 	for i, n := range order {
 		v.rank[n] = i
@@ -174,13 +180,13 @@ func (v *View) derive() {
 	inVain := func(n placement.Node) bool { return v.takesNone(n.ID) && !slices.Contains(v.nodesOf(v.Voters), n.ID) }
 	if len(v.Stuck)+len(v.Stopped) > 0 && slices.ContainsFunc(v.usable, inVain) {
 		planned = slices.DeleteFunc(slices.Clone(v.usable), inVain)
-		v.plan = placement.Choose(v.Structure, planned, v.Options.Placement())
+		v.plan = v.choose(planned, v.Options.Placement())
 	}
 	// With fewer nodes than wished voters the plan has them all, which does not say where the voters that there can be belong.
 	if n := max(len(v.Voters), placement.VoterTarget(len(v.plan.Voters), v.target)); n < len(v.plan.Voters) {
 		fewer := v.Options.Placement()
 		fewer.Voters = n
-		v.plan = placement.Choose(v.Structure, planned, fewer)
+		v.plan = v.choose(planned, fewer)
 	}
 	for _, r := range v.Voters {
 		if v.urgency(r) == voterStays {
@@ -194,6 +200,12 @@ func (v *View) derive() {
 	slices.SortStableFunc(v.bad, func(a, b id.Replica) int {
 		return cmp.Or(cmp.Compare(v.urgency(b), v.urgency(a)), cmp.Compare(score(a == v.Self), score(b == v.Self)))
 	})
+}
+
+// choose returns the plan for some of the usable nodes.
+func (v *View) choose(nodes []placement.Node, opt placement.Options) placement.Plan {
+	nodes, opt = v.keepListInOutage(nodes, opt)
+	return placement.Choose(v.Structure, nodes, opt)
 }
 
 // growthTarget limits growth beyond three voters while some of the allowed nodes are newcomers, because

@@ -93,6 +93,8 @@ type idleNode struct{}
 
 func (idleNode) RoundTrip(id.Node, string) (time.Duration, bool) { return 0, false }
 
+func (idleNode) Uptime(id.Node) time.Duration { return 0 }
+
 func (idleNode) LogClock() int64         { return 0 }
 func (idleNode) DiskWait() time.Duration { return 0 }
 func (idleNode) MayPlace() bool          { return true }

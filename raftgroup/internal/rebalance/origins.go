@@ -199,7 +199,7 @@ func (b *Rebalancer) mayMoveLead(g *pass) bool {
 	switch {
 	case grouplog.IsJoint(g.State.Conf) || g.ChangePending:
 		return false
-	case !b.betterSince.IsZero() || len(b.awaitedSince) > 0:
+	case !b.betterSince.IsZero() || b.awaitsListed:
 		// The voters are to be moved, perhaps the one over there: who leads hands
 		// over before it is, and must not be handed the lead for that again.
 		return false

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
+	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 )
 
 const (
@@ -38,6 +39,7 @@ type placementRequest struct {
 	failures   int
 	avoidUntil time.Time // until then
 	cooldowns  int       // how often it has been avoided, and asked again in between
+	retried    bool      // RetryPlacements has asked it, so its consent ends avoidUntil
 	why        string    // it has no replica: what it said last
 }
 
@@ -94,6 +96,31 @@ func (b *Rebalancer) requestReplica(g *pass, node id.Node) {
 	g.do(AskToHost{Node: node})
 }
 
+// NextRetry returns when a leader that was fit to quiesce at some time must call RetryPlacements. Zero means never.
+func (b *Rebalancer) NextRetry(after time.Time) (next time.Time) {
+	for _, p := range b.placements {
+		if p.avoidUntil.After(after) {
+			next = sched.Earlier(next, p.avoidUntil)
+		}
+	}
+	return next
+}
+
+// RetryPlacements lets a quiesced leader ask the nodes whose avoidTime is over, if it still wants a replica there.
+// Each stays avoided unless it agrees, so a node that keeps refusing, as with a full disk, does not wake the group.
+func (b *Rebalancer) RetryPlacements(v View) []Action {
+	g := pass{View: v}
+	plan := b.view(&g)
+	plan.MayMove = true // the move has had its wait before the node was first asked
+	for _, node := range plan.Decide().Place {
+		if p := b.placements[node]; p != nil && !p.avoidUntil.IsZero() {
+			p.avoidUntil, p.retried = g.Now.Add(avoidTime), true
+			g.do(AskToHost{Node: node})
+		}
+	}
+	return g.actions
+}
+
 // forgive gives another chance to the nodes that were given up, while no voter needs a replacement:
 // what they said will be old when a leave depends on it.
 func (b *Rebalancer) forgive() {
@@ -116,6 +143,9 @@ func (b *Rebalancer) OnPlacementAnswer(now time.Time, node id.Node, err error) {
 		return
 	}
 	p.answered = true
+	if p.retried && (err == nil || errors.Is(err, api.ErrBusy)) {
+		p.avoidUntil = now
+	}
 	switch {
 	case err == nil:
 		p.failures, p.why = 0, "it has agreed, and has not come to an end"

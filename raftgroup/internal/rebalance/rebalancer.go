@@ -56,10 +56,10 @@ type Rebalancer struct {
 	move               *move
 	members            map[id.Replica]memberHealth // of those that are not well
 	placements         map[id.Node]*placementRequest
-	awaitedSince       map[string]time.Time // since when a vote could move to a listed data center
-	betterSince        time.Time            // since when a better spread is possible; zero: it is not
-	noSpareSince       time.Time            // since when nobody can take a leaving voter's place, and few would be left; zero: it is not so
-	unseenSince        time.Time            // since when there has always been a learner whose node gossip does not see; zero: there is none
+	awaitsListed       bool      // a vote is to move to a listed data center
+	betterSince        time.Time // since when a better spread is possible; zero: it is not
+	noSpareSince       time.Time // since when nobody can take a leaving voter's place, and few would be left; zero: it is not so
+	unseenSince        time.Time // since when there has always been a learner whose node gossip does not see; zero: there is none
 	soleVoter          soleVoterProbe
 	repairing          bool      // a voter's grace period runs, or its replacement
 	wished             uint32    // voters, at the last look
@@ -139,7 +139,7 @@ func (b *Rebalancer) rebalance(g *pass) {
 	b.trackIdle(g, d.Surplus)
 	if !grouplog.IsJoint(g.State.Conf) { // else nothing was derived
 		b.showMissing(g, v)
-		b.trackAwaited(g, d.Awaited)
+		b.awaitsListed = len(d.Awaited) > 0
 	}
 	if b.waits != d.Waits {
 		b.waits = d.Waits
@@ -227,8 +227,9 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		NoSpareLong:       !b.noSpareSince.IsZero() && g.Now.Sub(b.noSpareSince) >= min(g.Config.ReplaceAfter, spareTimeout),
 	}
 	v.MayRespread = !b.betterSince.IsZero() && g.Now.Sub(b.betterSince) >= min(g.Config.ReplaceAfter, respreadWait)
-	for center, since := range b.awaitedSince {
-		lazymap.Put(&v.AwaitedLong, center, g.Now.Sub(since) >= min(g.Config.ReplaceAfter, maxMoveWait))
+	if len(st.Options.VoterDataCenters) > 0 {
+		v.IsSteady = func(node id.Node) bool { return g.Probes.Uptime(node) >= min(g.Config.ReplaceAfter, maxMoveWait) }
+		v.VotingDataCenters = g.Config.VotingDataCenters
 	}
 	var switchOver bool
 	if v.Options.PreferredDataCenter, switchOver = g.preferred(); switchOver {
@@ -271,6 +272,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 	}
 	for node, p := range b.placements {
 		lazymap.Put(&v.Avoided, node, g.Now.Before(p.avoidUntil))
+		lazymap.Put(&v.Retried, node, true)
 		lazymap.Put(&v.Refusals, node, p.why)
 		atIt := p.avoidUntil.IsZero() && p.failures == 0 && g.isGettingReplica(node)
 		if r, has := st.ReplicaOn(node); (!has || b.members[r].absent) && !atIt && p.cooldowns >= maxCooldowns {
@@ -279,6 +281,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 	}
 	for _, node := range b.crashLoops.replaced(g) {
 		lazymap.Put(&v.Avoided, node, true)
+		delete(v.Retried, node) // only an active leader sees a crash loop end
 	}
 	if v.Internal = g.Passive; !v.Internal {
 		for _, s := range st.Sessions.Live {
@@ -302,17 +305,7 @@ func (b *Rebalancer) trackIdle(g *pass, surplus []id.Replica) {
 	}
 }
 
-// trackAwaited counts for how long a vote could have moved to each of some listed data centers.
-func (b *Rebalancer) trackAwaited(g *pass, centers []string) {
-	maps.DeleteFunc(b.awaitedSince, func(center string, _ time.Time) bool { return !slices.Contains(centers, center) })
-	for _, center := range centers {
-		if b.awaitedSince[center].IsZero() {
-			lazymap.Put(&b.awaitedSince, center, g.Now)
-		}
-	}
-}
-
-// CanRest reports whether time alone brings up nothing before a missing member is given up.
+// CanRest reports whether time alone brings up nothing before a missing member is given up, except for NextRetry.
 // A change of the nodes wakes the group, or has this asked again. What the status shows is as of the last look:
 // nobody looks again while the group rests.
 func (b *Rebalancer) CanRest(v View) bool {
@@ -337,7 +330,7 @@ func (b *Rebalancer) CanRest(v View) bool {
 	b.crashLoops.setResting(true)
 	// What the next look would end: behind the rest it would seem to have lasted.
 	b.forgive()
-	b.trackAwaited(g, nil)
+	b.awaitsListed = false
 	sched.TrackSince(&b.betterSince, d.Better, g.Now)
 	sched.TrackSince(&b.leadElsewhereSince, d.LeadElsewhere, g.Now)
 	return true

@@ -79,6 +79,8 @@ type Probes interface {
 	DiskWait() time.Duration
 	// MayPlace takes a token from the node's limit on new placements.
 	MayPlace() bool
+	// Uptime returns how long this process has seen a node alive and able to take a voter, without interruption.
+	Uptime(node id.Node) time.Duration
 	// RoundTrip returns the round trip from a node to another data center. One that is not known may be known later.
 	RoundTrip(from id.Node, dataCenter string) (_ time.Duration, known bool)
 }

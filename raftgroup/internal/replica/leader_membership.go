@@ -45,6 +45,8 @@ func (p probes) LogClock() int64         { return p.g.leader.clock(p.g) }
 func (p probes) DiskWait() time.Duration { return p.g.now.Sub(p.g.host.ProbeLog().At) }
 func (p probes) MayPlace() bool          { return p.g.host.placements.AllowN(p.g.now, 1) }
 
+func (p probes) Uptime(node id.Node) time.Duration { return p.g.host.Watch.Uptime(node, p.g.now) }
+
 func (p probes) RoundTrip(from id.Node, dataCenter string) (time.Duration, bool) {
 	return p.g.host.RoundTrips.Between(from, dataCenter, p.g.now)
 }
@@ -98,7 +100,22 @@ type placementAnswer struct {
 func (r placementAnswer) handle(g *Replica) {
 	if g.isLeader() {
 		g.leader.rebalancer.OnPlacementAnswer(g.now, r.node, r.err)
+		Review{}.handle(g) // a quiesced leader has work again if the node has agreed
 	}
+}
+
+// placementRetry has a quiesced leader ask the nodes that have refused a replica again. The group stays quiesced
+// while they refuse.
+type placementRetry struct{}
+
+func (placementRetry) handle(g *Replica) {
+	if !g.quietness.quiet || !g.isLeader() {
+		return
+	}
+	d := &g.leader
+	d.act(g, d.rebalancer.RetryPlacements(d.view(g, g.host.LiveNodes())))
+	g.host.placementRetries.Set(g, d.rebalancer.NextRetry(g.now))
+	Review{}.handle(g)
 }
 
 // hostingAnswer is the result of askHosting.

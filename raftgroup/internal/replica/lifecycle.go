@@ -189,6 +189,7 @@ func (g *Replica) unlist() {
 	g.refuseWaiting()
 	g.host.Watch.Wake(g)
 	g.host.graces.Set(g, time.Time{})
+	g.host.placementRetries.Set(g, time.Time{})
 	g.host.longLogs.replicas.Set(g, time.Time{})
 	g.store.laggards.release(g)
 	g.host.ticking.Remove(g)

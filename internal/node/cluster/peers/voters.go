@@ -175,6 +175,21 @@ func (v *View) DownVoters(in func(dataCenter string) bool) (down []id.Node) {
 	return down
 }
 
+// VotingDataCenters implements ability.VotingDataCenters. The roster writes a third site off soon after its votes have
+// moved. Such a site counts until gossip has forgotten it too, so an outage counts and an abandoned site does not.
+func (v *View) VotingDataCenters() (names []string) {
+	nodes := v.Expected()
+	writtenOff := v.Roster.WrittenOff(nodes)
+	for _, o := range nodes {
+		_, remembered := v.Known(o.ID)
+		mayReturn := remembered || !slices.Contains(writtenOff, o.ID)
+		if name := placement.DataCenterKey(o.DataCenter); MayVote(o) && mayReturn && name != "" && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // LiveVoters are the live nodes that may be given a voter.
 func (v *View) LiveVoters() []placement.Node { return v.live(MayVote) }
 
