@@ -1,5 +1,7 @@
 package main
 
+import "slices"
+
 // bug is a mistake that somebody made, or could make, in one sentence of code.
 type bug struct {
 	name  string // for -bug and the table
@@ -27,7 +29,7 @@ const encodeForSnapshot = `	encoded := s.Encode()
 	var w *snapshot.Writer
 `
 
-var bugs = append([]bug{
+var bugs = slices.Concat([]bug{
 	{
 		name: "acknowledge before fsync",
 		why:  "the log answers a batch that no sync has made durable",
@@ -257,4 +259,4 @@ var answers sync.Map`},
 `}},
 		sim: true, simTest: "TestDistantReads", wholeTest: "TestDistantReads",
 	},
-}, ruleBugs...)
+}, ruleBugs, productBugs)

@@ -9,7 +9,9 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
 // laggingVoterScene has lost its leader, whose last two entries node 3 lacks.
@@ -92,6 +94,31 @@ func TestNobodyWaitsForTheTurnOfAVoterThatIsDown(t *testing.T) {
 		}))
 		if s.settle(); (preVotes.messages == 0) != c.waits {
 			t.Errorf("%s: node 3 has sent %d pre-votes at once", name, preVotes.messages)
+		}
+	}
+}
+
+// Node 2 is cut off together with the leader. Gossip still lists it, and its connections neither break nor are refused.
+func TestNobodyWaitsForTheTurnOfASilentVoter(t *testing.T) {
+	t.Parallel()
+	for _, isMonitored := range []bool{true, false} {
+		s := newScene(t, layout{sites: "abcde", tune: func(c *hostenv.Config) {
+			c.ElectionTicks = 30 // a distant node is suspected after a third of that
+			c.Distant = func(n id.Node) bool { return nodeNumber(n) == 2 }
+			c.RTT = func(id.Node) (time.Duration, bool) { return time.Millisecond, true }
+		}})
+		s.isolate(1, 2)
+		if isMonitored {
+			s.replica(3).host.Silence.Follow(s.node(2).id)
+		}
+		s.pass(2 * time.Second)
+		preVotes := s.watch(link{from: 3, to: 4}, raftpb.MsgPreVote)
+		s.must(s.inStep(s.node(3), func(g *Replica) {
+			g.host.Refusals.Refused(s.node(1).id, g.now)
+			g.earlyCampaign.suspectLeader(g)
+		}))
+		if s.settle(); (preVotes.messages > 0) != isMonitored {
+			t.Errorf("node 3 has noticed the silence: %t, and has sent %d pre-votes at once", isMonitored, preVotes.messages)
 		}
 	}
 }
