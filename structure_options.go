@@ -101,6 +101,7 @@ func WithPreferredDataCenter(name string) AllocationOption {
 // ReplaceAfter after gossip has noticed the loss of a data center, the next takes its vote. The vote returns once
 // the data center has been back for ReplaceAfter, or for five minutes if that is shorter.
 // Pins still restrict, the preferred data center still gets a vote, and the leader still follows the callers.
+// A changed list takes effect at once, except for a data center that has just returned.
 // In a cluster of two data centers the list has no effect.
 //
 // A list raises the structure to feature level 4. Creating a structure with a list fails with an *UpgradeError while
