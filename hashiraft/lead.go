@@ -1,9 +1,11 @@
 package hashiraft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -18,8 +20,8 @@ const (
 	// resignedPause is how long a process leaves the next term to the others. It would otherwise win again,
 	// because it is the first to know of its resignation.
 	resignedPause = time.Second
-	// resignRetry separates the attempts to resign on a replica that refuses proposals.
-	resignRetry = 50 * time.Millisecond
+	// retryPause separates the attempts to claim or resign on a replica that refuses proposals.
+	retryPause = 50 * time.Millisecond
 )
 
 // AsCandidate lets this process call [Group.Lead]. [Group.LeaderWithID] reports id and address while it leads.
@@ -122,35 +124,35 @@ func (c *campaign) win(ctx context.Context) (_ *Leader, claimedIn *copycat.Sessi
 	for {
 		session, err := c.awaitVacancy(ctx)
 		if err != nil {
-			return nil, nil, err
+			return nil, claimedIn, err
 		}
 		// The result arrives once the FSM has applied the claim, and so all commands before it.
 		_, err = c.sub.ProposeInSession(ctx, session.ID(), c.claim())
-		committed := err == nil || errors.Is(err, copycat.ErrNoResult)
-		switch t := c.terms.get(); {
-		case session.Err() != nil: // its end also ends any term that the claim has begun
-		case committed && t.session == session.ID():
+		if errors.Is(err, copycat.ErrOutcomeUnknown) {
+			claimedIn = session
+		}
+		if !isCommitted(err) {
+			pause(ctx, retryPause)
+			continue
+		}
+		if t := c.terms.get(); t.session == session.ID() && session.Err() == nil {
 			l := newLeader(c.sub, c.terms, session, t.number)
 			c.latest.Store(l)
 			return l, nil, nil
-		case committed, errors.Is(err, copycat.ErrProposalExpired): // another claim came first, or this one timed out
-		case errors.Is(err, copycat.ErrOutcomeUnknown):
-			return nil, session, err
-		default:
-			return nil, nil, err
 		}
 	}
 }
 
-// awaitVacancy waits until the subscription has a session and nobody leads.
+// awaitVacancy waits until the subscription has a session, and no other session leads. Its own does after a claim
+// whose outcome was unknown.
 func (c *campaign) awaitVacancy(ctx context.Context) (*copycat.Session, error) {
 	for {
 		session, err := c.sub.Session(ctx)
-		if err != nil {
+		if err = cmp.Or(err, c.sub.Err(), ctx.Err()); err != nil {
 			return nil, err
 		}
 		t, changed := c.terms.watch()
-		if t.session == 0 {
+		if t.session == 0 || t.session == session.ID() {
 			return session, nil
 		}
 		if err := c.await(ctx, changed, session.Done()); err != nil {
@@ -190,14 +192,17 @@ func during(sub *copycat.Subscription, session *copycat.Session) (context.Contex
 // so the resignation follows any claim or command whose call has returned, even with an unknown outcome.
 func resign(inSession context.Context, sub *copycat.Subscription, session *copycat.Session) (committed bool) {
 	for inSession.Err() == nil {
-		_, err := sub.ProposeInSession(inSession, session.ID(), append([]byte(nil), resignation...))
-		if err == nil || errors.Is(err, copycat.ErrNoResult) {
+		_, err := sub.ProposeInSession(inSession, session.ID(), slices.Clone(resignation))
+		if isCommitted(err) {
 			return true
 		}
-		pause(inSession, resignRetry)
+		pause(inSession, retryPause)
 	}
 	return false
 }
+
+// isCommitted reports whether a proposal that has returned err is known to be in the log.
+func isCommitted(err error) bool { return err == nil || errors.Is(err, copycat.ErrNoResult) }
 
 func pause(ctx context.Context, d time.Duration) {
 	select {

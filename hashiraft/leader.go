@@ -2,7 +2,6 @@ package hashiraft
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -96,7 +95,7 @@ func (l *Leader) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture 
 	if applied, ok := result.(future); ok && err == nil {
 		return applied
 	}
-	if err != nil && !errors.Is(err, copycat.ErrNoResult) && !l.leads() {
+	if !isCommitted(err) && !l.leads() {
 		err = raft.ErrLeadershipLost
 	}
 	return future{err: err}
