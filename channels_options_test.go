@@ -23,6 +23,7 @@ func (w machineWrapper) Subscribe(id *copycat.ID, m copycat.StateMachine) (*copy
 func TestChannelsOptions(t *testing.T) {
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		cc := c.Node(0)
+		expectNamed(t, rig.Err(openText(ctx, cc, copycat.WithEarlyExpiry())), copycat.ErrInvalidOptions, "WithEarlyExpiry")
 		expectNamed(t, rig.Err(openText(ctx, cc, copycat.WithSessionTTL(time.Minute))), copycat.ErrInvalidOptions, "WithSessionTTL")
 		expectNamed(t, rig.Err(openText(ctx, cc, copycat.WithFeed(copycat.NewFeed[int](1)))), copycat.ErrInvalidOptions, "WithFeed")
 		rig.Is(t, rig.Err(copycat.SubscribeToDataStructureWith(ctx, cc, nil, nil)), copycat.ErrMalformedID)

@@ -38,6 +38,7 @@ func Example() {
 	fsm := newLedger()
 	group, err := hashiraft.Open(ctx, cc, copycat.NamedID("ledger"), fsm, hashiraft.RequireImport()) // on every node
 	check(err)
+
 	future := group.Apply([]byte("greeting=, world"), time.Minute)
 	check(future.Error())
 	go func() {

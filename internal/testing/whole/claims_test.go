@@ -2,6 +2,7 @@ package whole
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -61,14 +62,44 @@ func (c *client) keep(l lease) {
 	}
 }
 
+// hasFastFailover draws whether a process does without a lease. The others in its election keep theirs.
+func (c *client) hasFastFailover() bool {
+	return c.on["fast-failover"] && c.rand(fmt.Sprint("fast failover ", c.p.Index)).IntN(3) > 0
+}
+
+// leads reports a term, whose campaign began when floor was the greatest known.
+func (c *client) leads(l lease, term uint64, floor int64) {
+	if !c.hasFastFailover() {
+		c.holds("election", l, term, false)
+		return
+	}
+	c.logf("%s leads term %d without a lease", c.name, term)
+	c.progress()
+	c.record(func() {
+		if over(l) || c.p.Crashed() {
+			return
+		}
+		// A later term may already have begun, but no earlier lease may last.
+		for _, other := range c.holders["election"] {
+			if other.token <= term && !other.gone() {
+				c.violated("two holders of election", "leads term %d, and %s has a lease on %d", term, other.c.name, other.token)
+			}
+		}
+		if int64(term) <= floor {
+			c.violated("old token of election", "leads term %d after %d", term, floor)
+		}
+		c.floors.set("election", max(c.floors["election"], int64(term)))
+	})
+}
+
 func electionWorkload(*world) (program, audit func(*client)) {
 	lead := func(c *client, e *election.Election[int64]) {
-		v := c.unique()
+		v, floor := c.unique(), c.floor("election")
 		l, err := wait(c, "campaign", func(ctx context.Context) (*election.Leadership[int64], error) { return e.Campaign(ctx, v) })
 		if err != nil {
 			return
 		}
-		c.holds("election", l, l.Term(), false)
+		c.leads(l, l.Term(), floor)
 		c.keep(l)
 		leader, err := call(c, "leader", func(ctx context.Context) (election.Leader[int64], error) { return e.Leader(ctx) })
 		if (err == nil || is(err, election.ErrNoLeader)) && !over(l) && (leader.Term != l.Term() || leader.Value != v) {
@@ -79,8 +110,9 @@ func electionWorkload(*world) (program, audit func(*client)) {
 	run := func(c *client, e *election.Election[int64]) {
 		ctx, cancel := context.WithTimeout(c.ctx, 40*second)
 		defer cancel()
+		floor := c.floor("election")
 		err := e.Run(ctx, c.unique(), func(_ context.Context, l *election.Leadership[int64]) error {
-			c.holds("election", l.Context(), l.Term(), false)
+			c.leads(l.Context(), l.Term(), floor)
 			c.keep(l.Context())
 			return nil
 		})
@@ -89,8 +121,12 @@ func electionWorkload(*world) (program, audit func(*client)) {
 		}
 	}
 	return func(c *client) {
+		options := []election.Option{election.WithTTL(c.ttl()), election.WithPlacement(c.placement()...)}
+		if c.hasFastFailover() {
+			options = append(options, election.WithFastFailover())
+		}
 		use(c, func(ctx context.Context) (*election.Election[int64], error) {
-			return election.Open[int64](ctx, c.node(), "election", election.WithTTL(c.ttl()), election.WithPlacement(c.placement()...))
+			return election.Open[int64](ctx, c.node(), "election", options...)
 		}, withCommands(c, showLeader, func(c *client, e *election.Election[int64]) { virtual.Pick(c.r, lead, run)(c, e) })...)
 	}, nil
 }

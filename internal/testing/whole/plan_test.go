@@ -54,6 +54,7 @@ var features = []string{
 	"commands",        // the CLI's data commands run beside the programs
 	"handles",         // some subscribers on channels confirm their changes, and some have a nil provider
 	"pauses",          // the readers of channels stop for seconds
+	"fast-failover",   // some candidates of the election do without a lease
 	"settle",          // the test waits until everything is cleaned up
 }
 
