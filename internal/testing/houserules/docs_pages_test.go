@@ -179,7 +179,7 @@ func TestGoBlocksAreCompiled(t *testing.T) {
 	t.Parallel()
 	var code strings.Builder
 	for file, text := range readTree(t, ".go") {
-		if strings.HasPrefix(file, "examples/") || strings.HasPrefix(path.Base(file), "example_") {
+		if strings.HasPrefix(strings.TrimPrefix(file, "hashiraft/"), "examples/") || strings.HasPrefix(path.Base(file), "example_") {
 			code.WriteString(unindent(text))
 		}
 	}

@@ -44,7 +44,8 @@ func sources(t *testing.T, skipped ...string) []source {
 		}
 		rel = filepath.ToSlash(rel)
 		if d.IsDir() {
-			if slices.Contains(skipped, rel) || d.Name() == "testdata" || (rel != "." && strings.HasPrefix(d.Name(), ".")) {
+			isAdapterExample := rel == "hashiraft/examples" // in another module, so no rule of the library applies
+			if slices.Contains(skipped, rel) || isAdapterExample || d.Name() == "testdata" || (rel != "." && strings.HasPrefix(d.Name(), ".")) {
 				return fs.SkipDir
 			}
 			return nil

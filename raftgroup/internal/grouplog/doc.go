@@ -21,7 +21,7 @@
 // share.go lets the cursors of one replica share their session tables.
 // readdelay.go has the read delay that is in force, and share.go the tables that cursors share.
 // gatedoptions.go lists the options that need a feature level, and voterlist.go says how replicas agree on one of them.
-// proxy.go marks the sessions that a node holds for the copycat command.
+// proxy.go marks the sessions that a node holds for the copycat command, and earlyexpiry.go those without a lease.
 // optional.go says which snapshots other data centers may skip.
 // keys.go has the keys of an encrypted structure, and cipher.go encrypts and decrypts its entries.
 package grouplog
