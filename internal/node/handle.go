@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -88,6 +89,21 @@ func MaxProposalBytes(subscription handled) int {
 		return n.MaxProposalBytes()
 	}
 	return 0
+}
+
+// IsClosed reports whether Shutdown has begun on a subscription's node.
+func IsClosed(subscription handled) bool {
+	n := nodeOf(subscription)
+	return n != nil && n.Closed()
+}
+
+// Describe returns the label or else the ID of a subscription's node, or "" for a mock.
+func Describe(subscription handled) string {
+	if n := nodeOf(subscription); n != nil {
+		self := n.peers.Self.String()
+		return cmp.Or(n.NameOf(self), self)
+	}
+	return ""
 }
 
 // LogTime is raftgroup.Host.LogTime on a subscription's node. A mock's has only the time of day.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"sync/atomic"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
@@ -64,6 +66,9 @@ func (l *Log[T]) consume(c *base.Consumer, name string, handle func(context.Cont
 		p.advance(oldest)
 	}
 
+	var current atomic.Uint64 // the offset that the handler has
+	defer l.handle.NewWatchdog(1).Watch(c.Handlers, func() slog.Attr { return slog.Group("consumer", "name", name, "offset", current.Load()) })()
+
 	var failed error
 	work := c.ForHandler(c.Handlers)
 	ended := l.scan(c.Intake, from.offset, []copycat.ReadLevel{copycat.LocalRead}, true, func(r record) bool {
@@ -73,6 +78,7 @@ func (l *Log[T]) consume(c *base.Consumer, name string, handle func(context.Cont
 		p.advance(r.offset) // a new consumer must notice if retention drops this event before it has succeeded
 		value, err := l.values.Decode(r.value)
 		if err == nil {
+			current.Store(r.offset)
 			err = handle(work, Event[T]{r.offset, r.time(), value})
 		}
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime/debug"
 	"sync"
 	"time"
@@ -27,6 +28,7 @@ var (
 // Consume takes items and calls handle for them, from 1 to structures.MaxLeases workers. A nil result acknowledges
 // the item. An error or a panic is a failed attempt, and goes to the node's logger, as do items that cannot be
 // decoded. The handler's context ends with its delivery or with ctx. It may end the delivery itself.
+// A handler that ignores the end of its context keeps its worker, and the logger gets a warning after ten seconds.
 //
 // A worker asks for its next item while it acknowledges the last one, so an item costs it one commit. It holds no
 // item in advance, and a single worker handles the items in order.
@@ -51,8 +53,9 @@ func (q *Queue[T]) Consume(ctx context.Context, workers int, handle func(context
 	overlap := 2*workers <= structures.MaxLeases // an acknowledgement and a take each count as a lease
 	return q.handle.Consume(ctx, "consume", func(c *base.Consumer) error {
 		var group errgroup.Group
+		watchdog := q.handle.NewWatchdog(workers)
 		for range workers {
-			group.Go(func() error { return q.work(c, handle, overlap) })
+			group.Go(func() error { return q.work(c, watchdog, handle, overlap) })
 		}
 		if err := group.Wait(); err != nil {
 			return err
@@ -62,14 +65,14 @@ func (q *Queue[T]) Consume(ctx context.Context, workers int, handle func(context
 }
 
 // work runs one worker until the intake ends. After an error it has stopped the other workers.
-func (q *Queue[T]) work(c *base.Consumer, handle func(context.Context, *Delivery[T]) error, overlap bool) error {
+func (q *Queue[T]) work(c *base.Consumer, watchdog *base.Watchdog, handle func(context.Context, *Delivery[T]) error, overlap bool) error {
 	var acking sync.WaitGroup
 	for {
 		d, err := q.Take(c.Intake)
 		acking.Wait()
 		switch {
 		case err == nil:
-			if failed := d.run(c, handle); failed != nil || !overlap {
+			if failed := d.run(c, watchdog, handle); failed != nil || !overlap {
 				q.settle(c, d, failed) // before the next take, so that a failed item keeps its place
 				continue
 			}
@@ -107,7 +110,7 @@ func (q *Queue[T]) settle(c *base.Consumer, d *Delivery[T], err error) {
 }
 
 // run calls a handler in a goroutine of its own, so that neither a panic nor runtime.Goexit ends the worker.
-func (d *Delivery[T]) run(c *base.Consumer, handle func(context.Context, *Delivery[T]) error) error {
+func (d *Delivery[T]) run(c *base.Consumer, watchdog *base.Watchdog, handle func(context.Context, *Delivery[T]) error) error {
 	if c.IsStopping() {
 		return errHandlerInterrupted
 	}
@@ -126,5 +129,11 @@ func (d *Delivery[T]) run(c *base.Consumer, handle func(context.Context, *Delive
 			err = errHandlerInterrupted
 		}
 	}()
-	return <-result
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		defer watchdog.Watch(ctx, func() slog.Attr { return slog.Uint64("item", d.ID) })()
+		return <-result
+	}
 }

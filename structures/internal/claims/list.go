@@ -190,6 +190,9 @@ func (l *List) Close(ctx context.Context) error { return l.leases.Close(ctx) }
 // Wrap adds the structure and the operation to err. It returns nil for nil.
 func (l *List) Wrap(op string, err error) error { return l.handle.Wrap(op, err) }
 
+// NewWatchdog returns a base.Watchdog for a loop that runs one function at a time.
+func (l *List) NewWatchdog() *base.Watchdog { return l.handle.NewWatchdog(1) }
+
 // Loop is base.Handle.Loop.
 func (l *List) Loop(ctx context.Context, op string, run func(context.Context) error) error {
 	return l.handle.Loop(ctx, op, run)
