@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 	"github.com/copycat-replication/copycat/internal/control/mirror"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/node/creds/pki"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
@@ -179,4 +181,52 @@ func TestSessionOfACommandOutlivesItsNode(t *testing.T) {
 			})
 		}
 	}
+}
+
+// find returns the kind that a search for a subscriber of the map m reports, and how long it takes.
+func (s shell) find(via int) (kind string, took time.Duration) {
+	ctx, node := s.standIn(via, "m")
+	client := inquiry.Client{Dir: node.Dir, Timeout: timeout, At: modelrig.Must(nodestatus.Locate.Call(ctx, node.Dir, node.ID))(s)}
+	began := time.Now()
+	return modelrig.Must(client.Find(ctx))(s), time.Since(began)
+}
+
+func TestSearchDoesNotWaitForARejectedNode(t *testing.T) {
+	long.Medium(t)
+	certify := func(cfg *copycat.Config, ca string) {
+		nodes := []pki.Node{{Name: cfg.Hostname, Hosts: []string{cfg.Hostname}}}
+		modelrig.Must(pki.Issue(ca, nodes, time.Now(), time.Now().AddDate(1, 0, 0)))(t)
+		modelrig.Is(t, cfg.LoadCredentials(copycat.CredentialFiles{TLSDir: filepath.Join(ca, cfg.Hostname)}), nil)
+		cfg.ClusterKey = []byte("0123456789abcdef")
+	}
+	ours, foreign := t.TempDir(), t.TempDir()
+	virtual.Run(t, virtual.Options{Nodes: 3, Configure: func(_ int, cfg *copycat.Config) { certify(cfg, ours) }}, func(t *testing.T, c *virtual.Cluster) {
+		s := shell{T: t, Cluster: c}
+		modelrig.Is(t, s.create(0), nil)
+		modelrig.Is(t, c.Node(2).WaitHealthy(t.Context()), nil)
+		c.Stop(2)
+		certify(c.Config(2), foreign)
+		modelrig.Is(t, c.Start(2), nil)
+		time.Sleep(5 * time.Second)
+		if _, took := s.find(0); took > 500*time.Millisecond {
+			t.Errorf("the search took %v", took)
+		}
+	})
+}
+
+func TestSearchFindsASubscriberThatHasJustRestarted(t *testing.T) {
+	long.Medium(t)
+	simulate(t, 3, func(s shell) {
+		modelrig.Is(s, s.create(0), nil)
+		for _, down := range []time.Duration{0, 2 * time.Second, 4 * time.Second, 20 * time.Second} {
+			modelrig.Is(s, s.Node(2).WaitHealthy(s.Context()), nil)
+			s.Crash(2)
+			time.Sleep(down)
+			modelrig.Is(s, s.Start(2), nil)
+			modelrig.Must(kv.Open[string](s.Context(), s.Node(2), "m"))(s)
+			if kind, _ := s.find(0); kind != "kv" {
+				s.Errorf("after %v, the subscriber was not found", down)
+			}
+		}
+	})
 }

@@ -19,7 +19,8 @@ const servicePrefix = "copycat.control"
 // deliveryAttempts, a pollInterval apart, outlast the transport's pause between two dials.
 const deliveryAttempts = 30
 
-// startAttempts of them tell a node that is starting from one that lacks a service.
+// startAttempts of them tell a node that is starting from one that lacks a service, or that keeps rejecting this one.
+// A node that has restarted ends the transport's pause when it connects.
 const startAttempts = 3
 
 // step is the part of an operation that has to run on a particular node.
@@ -27,6 +28,11 @@ type step[Request, Answer any] func(ctx context.Context, on id.Node, req Request
 
 // newStep offers f to the other nodes under a name. The step's error is fault.ErrNotDelivered if f has not run.
 func newStep[Request, Answer any](n *Node, name string, f func(context.Context, Request) (Answer, error)) step[Request, Answer] {
+	return newStepWithin(n, name, deliveryAttempts, f)
+}
+
+// newStepWithin is newStep with a limit on the attempts to deliver a request.
+func newStepWithin[Request, Answer any](n *Node, name string, attempts int, f func(context.Context, Request) (Answer, error)) step[Request, Answer] {
 	here := bounded(n, f)
 	serve := func(ctx context.Context, request []byte) ([]byte, error) {
 		var req Request
@@ -48,7 +54,7 @@ func newStep[Request, Answer any](n *Node, name string, f func(context.Context, 
 		var out outcome[Answer]
 		data, err := json.Marshal(req)
 		if err == nil {
-			data, err = deliver(ctx, n, on, servicePrefix+name, data)
+			data, err = deliver(ctx, n, on, servicePrefix+name, data, attempts)
 		}
 		if err == nil {
 			err = json.Unmarshal(data, &out)
@@ -67,7 +73,7 @@ type outcome[Answer any] struct {
 }
 
 // deliver repeats a call that was not sent to a live node, which may just have restarted.
-func deliver(ctx context.Context, n *Node, to id.Node, service string, request []byte) ([]byte, error) {
+func deliver(ctx context.Context, n *Node, to id.Node, service string, request []byte, attempts int) ([]byte, error) {
 	for attempt := 1; ; attempt++ {
 		if peer, known := n.Peers.Gossip().Node(to); !known || !peer.Alive {
 			return nil, fmt.Errorf("%w: node %s is down or unknown", fault.ErrNotDelivered, to)
@@ -77,7 +83,7 @@ func deliver(ctx context.Context, n *Node, to id.Node, service string, request [
 		if level, _ := n.Peers.FeatureLevel(to); errors.Is(err, rpc.ErrNoService) && (level < 2 || attempt >= startAttempts) {
 			return nil, fault.Also(fmt.Errorf("%w: node %s runs a version without this command: upgrade it", fault.ErrNotDelivered, to), rpc.ErrNoService)
 		}
-		if !errors.Is(err, fault.ErrNotDelivered) || attempt == deliveryAttempts || pause(ctx) != nil {
+		if !errors.Is(err, fault.ErrNotDelivered) || attempt == attempts || pause(ctx) != nil {
 			return answer, err
 		}
 	}

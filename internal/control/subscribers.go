@@ -26,7 +26,9 @@ type subscribers struct {
 
 func subscriberRoutes(n *Node) []nodestatus.Route {
 	s := &subscribers{node: n}
-	s.findOn, s.askOn = newStep(n, inquiry.Find.Path, s.findHere), newStep(n, inquiry.Ask.Path, s.askHere)
+	// Every data command begins with a search, and can do without a subscriber. So no unreachable node may hold it up.
+	s.findOn = newStepWithin(n, inquiry.Find.Path, startAttempts, s.findHere)
+	s.askOn = newStep(n, inquiry.Ask.Path, s.askHere)
 	return []nodestatus.Route{inquiry.Find.Route(s.find), inquiry.Ask.Route(s.ask)}
 }
 
