@@ -122,11 +122,25 @@ func resolveNode(ctx context.Context, dir, text string) (id.Node, error) {
 	return id.ParseNode(found.ID)
 }
 
-// resolveDownNode is resolveNode, except that a node that is down comes before a running one of the same name.
-func resolveDownNode(ctx context.Context, dir, text string) (id.Node, error) {
+// resolveRemoval returns the node that remove-node means by a name or an ID.
+func resolveRemoval(ctx context.Context, dir, text string) (nodestatus.RemovalTarget, error) {
 	if node, err := id.ParseNode(strings.TrimSpace(text)); err == nil {
-		return node, nil
+		return nodestatus.RemovalTarget{Node: node}, nil
 	}
+	step, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	target, err := nodestatus.ResolveRemoval.Call(step, dir, text)
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
+		target.Node, err = resolveDownNode(ctx, dir, text)
+	case err == nil && target.Refusal != "":
+		err = target.Refusal
+	}
+	return target, err
+}
+
+// resolveDownNode looks a name up through a node of release 0.11 or earlier. A node that is down comes before a running one.
+func resolveDownNode(ctx context.Context, dir, text string) (id.Node, error) {
 	step, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	cluster, _ := nodestatus.GetCluster.Call(step, dir, struct{}{}) // resolveNode reports a node that does not answer

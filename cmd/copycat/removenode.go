@@ -8,13 +8,11 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
 )
 
-const (
-	removalPoll = 250 * time.Millisecond
-	// removalCallTimeout bounds one request to the node, which asks its peers twice.
-	removalCallTimeout = 30 * time.Second
-)
+// removalCallTimeout bounds one request to the node, which asks its peers twice.
+const removalCallTimeout = 30 * time.Second
 
 // removeNode removes a permanently gone node from all structures.
 func removeNode(ctx context.Context, t *task) error {
@@ -29,43 +27,50 @@ func removeNode(ctx context.Context, t *task) error {
 	if *which == "" {
 		return errors.New("which node? -node NAME or ID")
 	}
-	gone, err := resolveDownNode(ctx, t.dir, *which)
+	target, err := resolveRemoval(ctx, t.dir, *which)
 	if err != nil {
 		return err
 	}
 	t.timeout = removalCallTimeout
-	if !t.yes {
-		plan, err := request(ctx, t, nodestatus.GetRemoval, gone.String())
-		if err != nil {
-			return err
-		}
-		effect := cmp.Or(describeRemaining(plan), "Where no other node can take its place, five voters become\nthree, and three become one voter and one learner.\n")
-		if err := t.prompt(t.out, fmt.Sprintf("Node %s is down. %s\nTo remove it, type the name or ID of the node: ", gone, effect), gone.String(), *which); err != nil {
-			return err
-		}
+	if err := confirmRemoval(ctx, t, target, *which); err != nil {
+		return err
 	}
-	deadline := time.Now().Add(*timeout)
-	for told := !t.yes; ; told = true {
-		left, err := request(ctx, t, nodestatus.RemoveNode, gone.String()) // repeating it reaches nodes that were restarting
-		if err != nil {
-			return err
-		}
-		if !told {
+	waiting, cancel := context.WithTimeoutCause(ctx, *timeout, fmt.Errorf("gave up after %s", *timeout))
+	defer cancel()
+	told := !t.yes
+	err = removal.Await(waiting, func() (nodestatus.Removal, error) {
+		left, err := request(ctx, t, nodestatus.RemoveNode, target.Node.String())
+		if err == nil && !told {
 			_, _ = fmt.Fprint(t.out, describeRemaining(left))
+			told = true
 		}
-		if err = unfinishedRemoval(left); err == nil {
-			_, err = fmt.Fprintf(t.out, "removed node %s\n", gone)
-			return err
-		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("the removal is recorded, but not complete after %s: %w", *timeout, err)
-		}
-		select {
-		case <-time.After(removalPoll):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
+		return left, err
+	})
+	switch {
+	case err != nil:
+	case target.IsFormer:
+		_, err = fmt.Fprintf(t.out, "nothing is left to remove of node %s, the former %q\n", target.Node, *which)
+	default:
+		_, err = fmt.Fprintf(t.out, "removed node %s\n", target.Node)
 	}
+	return err
+}
+
+// confirmRemoval says what the removal will do, and has the user type the node's name or ID.
+func confirmRemoval(ctx context.Context, t *task, target nodestatus.RemovalTarget, typed string) error {
+	if t.yes {
+		return nil
+	}
+	gone := target.Node.String()
+	plan, err := request(ctx, t, nodestatus.GetRemoval, gone)
+	if err != nil || target.IsFormer && plan.Listed == 0 {
+		return err
+	}
+	effect := cmp.Or(describeRemaining(plan), "Where no other node can take its place, five voters become\nthree, and three become one voter and one learner.\n")
+	if !target.Replaces.IsZero() {
+		effect += fmt.Sprintf("It is the replacement of node %s, which had the same name.\n", target.Replaces)
+	}
+	return t.prompt(t.out, fmt.Sprintf("Node %s is down. %s\nTo remove it, type the name or ID of the node: ", gone, effect), gone, typed)
 }
 
 // describeRemaining says in whole lines how many voters a removal leaves, or nothing if the nodes have not told.
@@ -78,17 +83,4 @@ func describeRemaining(r nodestatus.Removal) string {
 			"One disk alone then acknowledges their writes. Add a node to keep three voters.\n"
 	}
 	return fmt.Sprintf("Without it, each structure in which it votes will keep at least %d voters.\n", r.FewestVoters)
-}
-
-// unfinishedRemoval says what a removal waits for, or returns nil.
-func unfinishedRemoval(left nodestatus.Removal) error {
-	switch {
-	case len(left.Unreached) > 0:
-		return fmt.Errorf("not all nodes have recorded it, so run the command again: %q", left.Unreached)
-	case left.Leaderless > 0:
-		return fmt.Errorf("%d replicas that list the node have no leader; if their quorum is lost, see copycat recover -h, or with two sites copycat promote -h", left.Leaderless)
-	case left.Listed > 0:
-		return fmt.Errorf("%d replicas still list the node; copycat status on their leaders says why", left.Listed)
-	}
-	return nil
 }

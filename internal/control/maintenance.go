@@ -43,6 +43,7 @@ func maintenanceRoutes(n *Node) []nodestatus.Route {
 	m.leadOn = newStep(n, "/lead", func(ctx context.Context, s id.Structure) (struct{}, error) { return struct{}{}, m.leadHere(ctx, s) })
 	m.drainOn, m.votesOn = newStep(n, "/drain", m.drainHere), newStep(n, "/votes", m.votesHere)
 	return []nodestatus.Route{
+		nodestatus.ResolveRemoval.Route(bounded(n, n.resolveRemoval)),
 		nodestatus.Drain.Route(m.drain),
 		nodestatus.MoveLeader.Route(func(ctx context.Context, move nodestatus.LeaderMove) (struct{}, error) {
 			return m.leadOn(ctx, move.To, move.Structure)
@@ -203,4 +204,11 @@ func (m *maintenance) drainHere(ctx context.Context, order drainOrder) (nodestat
 
 func hasQuorumAmong(g *raftgroup.GroupStatus, staying map[id.Node]bool) bool {
 	return !g.Joint && majority.Joint(g.Voters, nil, func(_ id.Replica, voter id.Node) bool { return staying[voter] })
+}
+
+// resolveRemoval puts a refusal into the answer, because a mistyped name is no failure of the node.
+func (n *Node) resolveRemoval(ctx context.Context, text string) (nodestatus.RemovalTarget, error) {
+	target, err := n.Removal.Resolve(ctx, text)
+	target.Refusal = nodestatus.Refusal(nodestatus.Text(err))
+	return target, nil
 }

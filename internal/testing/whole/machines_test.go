@@ -250,8 +250,14 @@ func (m *machinesRun) replace() {
 	site := m.anySite()
 	old := m.anyIn(site)
 	m.c.Note("-- replace node %d", old)
+	former := m.c.Node(old).Status().NodeID
 	m.destroy(old)
 	m.renew(old)
+	if m.chance(0.5) {
+		cc := m.c.Node(virtual.Pick(m.r, m.running(m.primary)...))
+		m.c.Note("-- remove the former node %d", old)
+		m.do("a destroyed node is removed", func(ctx context.Context) error { return copycat.RemoveNode(ctx, cc, former) })
+	}
 	m.require(m.wait(m.machines[len(m.machines)-1]) && m.wait(m.machines...))
 	time.Sleep(m.ReplaceAfter + machinesReview) // wait does not cover the old node's learners
 

@@ -1,4 +1,4 @@
-// Package removal implements copycat remove-node.
+// Package removal implements copycat remove-node and copycat.RemoveNode.
 //
 // Removing a node is a Leave on its behalf. Every live node records the removal, and each leader
 // then gives up the node's replicas by ordinary membership changes. A mistaken removal therefore
@@ -22,6 +22,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -34,9 +35,10 @@ const (
 	maxRemoved = 256
 )
 
+// The root package documents these refusals.
 var (
-	errNodeAlive   = errors.New("the node is alive")
-	errUnknownNode = errors.New("no such node")
+	ErrNodeAlive   = errors.New("the node is alive")
+	ErrUnknownNode = errors.New("no such node")
 )
 
 // Service is one node's part in removals. The removed nodes are stored in Dir.
@@ -46,6 +48,7 @@ type Service struct {
 	Transport *transport.Transport
 	Peers     *peers.View
 	Log       *slog.Logger
+	Survey    func(context.Context) (clusterstatus.Survey, error)
 }
 
 type removalRequest struct {
@@ -72,6 +75,9 @@ type removalAnswer struct {
 func (s *Service) Remove(ctx context.Context, name string, apply bool) (nodestatus.Removal, error) {
 	req := removalRequest{Node: name}
 	answers := s.askRemoval(ctx, req)
+	if ctx.Err() != nil { // a peer that sees the node alive may have had no time to say so
+		return nodestatus.Removal{}, context.Cause(ctx)
+	}
 	before, err := sumRemoval(name, answers)
 	if err != nil || !apply {
 		return before, err
@@ -94,7 +100,7 @@ func sumRemoval(name string, answers []removalAnswer) (out nodestatus.Removal, e
 	known := false
 	for _, a := range answers {
 		if a.Alive {
-			return out, fmt.Errorf("%s: %w, says node %s: have it Leave, or stop it and wait until copycat status shows it down", name, errNodeAlive, a.from)
+			return out, fmt.Errorf("%s: %w, says node %s: have it Leave, or stop it and wait until copycat status shows it down", name, ErrNodeAlive, a.from)
 		}
 		if a.err != nil {
 			out.Unreached = append(out.Unreached, fmt.Sprintf("node %s: %v", a.from, a.err))
@@ -105,7 +111,7 @@ func sumRemoval(name string, answers []removalAnswer) (out nodestatus.Removal, e
 		out.FewestVoters = fewest(out.FewestVoters, a.FewestVoters)
 	}
 	if !known {
-		return out, fmt.Errorf("%s: %w: it is neither in gossip nor a member of any structure", name, errUnknownNode)
+		return out, fmt.Errorf("%s: %w: it is neither in gossip nor a member of any structure", name, ErrUnknownNode)
 	}
 	return out, nil
 }
@@ -173,9 +179,8 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 	}
 	g, removed := s.Peers.Gossip(), IsRemoved(s.Dir, gone)
 	seen, known := g.Node(gone)
-	recorded, listed := s.Peers.Roster.Node(gone)
-	expected := known || (listed && !recorded.Left)
-	a.Alive, a.Known, a.Places = seen.Alive, expected || removed || a.Listed > 0, g.Places(gone)
+	a.Alive, a.Places = seen.Alive, g.Places(gone)
+	a.Known = known || s.Peers.Roster.Has(gone) || removed || a.Listed > 0
 	if !req.Apply {
 		return a, nil
 	}

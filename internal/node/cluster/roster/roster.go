@@ -101,6 +101,22 @@ func (r *Roster) Node(node id.Node) (gossip.Node, bool) {
 	return r.describe(node, p), true
 }
 
+// Has reports whether a node is recorded, also as one that has departed or been replaced.
+func (r *Roster) Has(node id.Node) bool {
+	_, recorded := r.records()[node]
+	return recorded
+}
+
+// LastFormer returns the youngest node of a name that is no longer expected, or the zero ID.
+func (r *Roster) LastFormer(name string) (last id.Node) {
+	for node, p := range r.records() {
+		if p.Name == name && !isExpected(p) && node.Compare(last) > 0 {
+			last = node
+		}
+	}
+	return last
+}
+
 // Address returns where to dial an expected node that gossip does not know.
 func (r *Roster) Address(node id.Node) (string, bool) {
 	p := r.records()[node]

@@ -1,0 +1,60 @@
+package removal
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+)
+
+// roundPause separates two rounds of a removal.
+const roundPause = 250 * time.Millisecond
+
+// ResolveAndRemove is the whole removal for a program. Nobody confirms its choice, so it refuses a name that has passed
+// to a node that is down: the call may be a repetition that coincides with a restart of the replacement.
+func (s *Service) ResolveAndRemove(ctx context.Context, nameOrID string) error {
+	target, err := s.Resolve(ctx, nameOrID)
+	if err != nil {
+		return err
+	}
+	if !target.Replaces.IsZero() {
+		return fmt.Errorf("%w %q: give the ID of the former node, %s, or of its replacement, %s", names.ErrAmbiguous, nameOrID, target.Replaces, target.Node)
+	}
+	return Await(ctx, func() (nodestatus.Removal, error) { return s.Remove(ctx, target.Node.String(), true) })
+}
+
+// Await repeats a round of a removal until nothing is left or ctx has ended. Repeating it reaches the nodes that were restarting.
+func Await(ctx context.Context, round func() (nodestatus.Removal, error)) error {
+	left, err := round()
+	if err != nil {
+		return err
+	}
+	for unfinished(left) != nil {
+		select {
+		case <-time.After(roundPause):
+		case <-ctx.Done():
+			return fmt.Errorf("the removal is recorded, but not complete: %w: %w", unfinished(left), context.Cause(ctx))
+		}
+		if next, err := round(); err == nil {
+			left = next
+		} else if ctx.Err() == nil { // otherwise the round before says more
+			return err
+		}
+	}
+	return nil
+}
+
+// unfinished says what a removal waits for, or returns nil.
+func unfinished(left nodestatus.Removal) error {
+	switch {
+	case len(left.Unreached) > 0:
+		return fmt.Errorf("not all nodes have recorded it, so repeat it: %q", left.Unreached)
+	case left.Leaderless > 0:
+		return fmt.Errorf("%d replicas that list the node have no leader; if their quorum is lost, see copycat recover -h, or with two sites copycat promote -h", left.Leaderless)
+	case left.Listed > 0:
+		return fmt.Errorf("%d replicas still list the node; copycat status on their leaders says why", left.Listed)
+	}
+	return nil
+}

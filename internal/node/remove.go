@@ -1,0 +1,17 @@
+package node
+
+import (
+	"context"
+
+	"github.com/copycat-replication/copycat/raftgroup"
+)
+
+// RemoveNode implements copycat.RemoveNode.
+func (n *Node) RemoveNode(ctx context.Context, nameOrID string) error {
+	if n.Closed() {
+		return raftgroup.ErrClosed
+	}
+	ctx, cancel := n.Within(ctx)
+	defer cancel()
+	return n.Explain(n.removal.ResolveAndRemove(ctx, nameOrID))
+}
