@@ -40,7 +40,11 @@ func TestRemoveNodeTakesTheNameOfTheNodeThatIsDown(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		c.expect(0, "removed node "+lost, "remove-node", "-yes", "-node", "cid", "DIR")
 		c.on(2).expect(0, "", "wait", "-timeout", "30s")
-		c.expect(1, "the node is alive", "remove-node", "-yes", "-node", "cid", "DIR")
+		c.expect(0, "nothing is left to remove of node "+lost, "remove-node", "-node", "cid", "DIR")
+		c.expect(1, "the node is alive", "remove-node", "-yes", "-node", "bob", "DIR")
+		c.Crash(2)
+		time.Sleep(30 * time.Second)
+		c.expect(1, "It is the replacement of node "+lost, "remove-node", "-node", "cid", "DIR") // it is not confirmed
 	})
 }
 
@@ -153,5 +157,23 @@ func TestReplaceDisksInTurn(t *testing.T) {
 		}
 		c.expect(0, "1", "get", "orders", "tea")
 		c.expect(0, "", "status", "-check")
+	})
+}
+
+func TestAdviceAfterANewDiskWithoutNames(t *testing.T) {
+	long.Medium(t)
+	simulateNamed(t, []string{"", "", ""}, func(c console) {
+		c.keepLostNodes()
+		c.healthy()
+		former := c.nodeID(1)
+		c.Wipe(1)
+		noError(c, c.Start(1))
+		for _, said := range []string{
+			c.on(1).expect(1, "", "wait", "-timeout", "30s"), c.on(2).expect(1, "", "wait", "-timeout", "4s"), c.expect(0, "", "status"),
+		} {
+			expectLines(t, said, `cause +Node 192.0.2.2 in oslo \(`+former+`\) is down, and a node with another`, `remedy .* copycat remove-node -node `+former)
+		}
+		c.expect(0, "removed node "+former, "remove-node", "-yes", "-node", former, "DIR")
+		c.on(1).expect(0, "", "wait", "-timeout", "1m")
 	})
 }

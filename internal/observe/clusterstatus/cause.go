@@ -25,22 +25,26 @@ type Cause struct {
 // downNodes returns the Cause for the voting nodes that are down, or nil.
 func downNodes(nodes []Node, quorumLost bool) *Cause {
 	var stopped []string
-	var succeeded []Node
+	var succeeded, displaced []Node
 	names := UniqueNames(nodes)
 	for _, n := range nodes {
 		switch {
 		case n.State != Unreachable || !n.IsDown():
 		case n.HasSuccessor(nodes):
 			succeeded = append(succeeded, n)
+		case n.isDisplaced(nodes):
+			displaced = append(displaced, n)
 		default:
-			stopped = append(stopped, names.Of(n.ID))
+			stopped = append(stopped, names.inMessage(n.ID))
 		}
 	}
-	if len(stopped)+len(succeeded) == 0 {
+	if len(stopped)+len(succeeded)+len(displaced) == 0 {
 		return nil
 	}
-	first, second := stoppedNodes(stopped, quorumLost), changedDirectories(succeeded, quorumLost)
-	c := &Cause{Text: strings.TrimSpace(first.Text + " " + second.Text), Remedy: strings.TrimSpace(first.Remedy + " " + second.Remedy)}
+	c := new(Cause)
+	for _, part := range []Cause{stoppedNodes(stopped, quorumLost), changedDirectories(succeeded, quorumLost), displacedNodes(displaced, names, quorumLost)} {
+		c.Text, c.Remedy = strings.TrimSpace(c.Text+" "+part.Text), strings.TrimSpace(c.Remedy+" "+part.Remedy)
+	}
 	if quorumLost {
 		c.Remedy += " Only if their disks are lost, see copycat recover -h."
 	}
@@ -98,7 +102,7 @@ func (c *Cluster) blameCredentials() *Cause {
 	}
 	first := slices.MinFunc(faults, func(a, b Condition) int { return a.Kind.Rank() - b.Kind.Rank() })
 	return &Cause{
-		Text:   fmt.Sprintf("Keys or certificates keep nodes from connecting. Node %s reports: %s.", UniqueNames(c.Nodes).Of(first.Node), first.Cause),
+		Text:   fmt.Sprintf("Keys or certificates keep nodes from connecting. Node %s reports: %s.", UniqueNames(c.Nodes).inMessage(first.Node), first.Cause),
 		Remedy: "Correct them: " + first.Remedy + ".",
 	}
 }
@@ -133,3 +137,12 @@ func UniqueNames(nodes []Node) NodeNames {
 
 // Of returns a node's label if that is unique, and otherwise its ID, or "-" for no node.
 func (n NodeNames) Of(nodeID string) string { return cmp.Or(n[nodeID], nodeID, "-") }
+
+// inMessage is Of for a message, in which the command and the page replace each ID with a label. A label that
+// contains its ID would appear twice.
+func (n NodeNames) inMessage(nodeID string) string {
+	if strings.HasSuffix(n[nodeID], "("+nodeID+")") {
+		return nodeID
+	}
+	return n.Of(nodeID)
+}

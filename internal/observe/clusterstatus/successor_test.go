@@ -15,6 +15,10 @@ func TestCauseOfChangedDirectories(t *testing.T) {
 	}
 	elsewhere, nonVoting := up("ann"), up("ann")
 	elsewhere.DataCenter, nonVoting.NonVoting = "bergen", true
+	unnamed := func(n Node) Node {
+		n.Name = ""
+		return n
+	}
 	const removeBob, addNode = "copycat remove-node -node old-bob DIR", "add a new node"
 	for name, test := range map[string]struct {
 		nodes     []Node
@@ -38,8 +42,15 @@ func TestCauseOfChangedDirectories(t *testing.T) {
 			condition: condition.Condition{Kind: condition.NoQuorum, Cause: "old-ann and old-bob are down"},
 			says:      []string{"Nodes ann, bob", "newest first", "copycat recover"}, omits: []string{"remove-node"},
 		},
-		"another data center": {nodes: []Node{down("ann", 2), elsewhere}, says: []string{addNode}},
-		"no vote":             {nodes: []Node{down("ann", 2), nonVoting}, says: []string{addNode}},
+		"no names": {nodes: []Node{unnamed(down("bob", 2)), unnamed(up("bob"))}, says: []string{"Node old-bob is down", removeBob}, omits: []string{"bob:1", addNode}},
+		"no names, and no quorum": {
+			nodes:     []Node{unnamed(down("ann", 2)), unnamed(up("ann")), unnamed(down("bob", 2)), unnamed(up("bob"))},
+			condition: condition.Condition{Kind: condition.NoQuorum, Cause: "old-ann and old-bob are down"},
+			says:      []string{"Nodes old-ann, old-bob", "newest first"}, omits: []string{"remove-node"},
+		},
+		"no name, and another address": {nodes: []Node{unnamed(down("bob", 2)), unnamed(up("ann"))}, says: []string{"Node bob:1 is stopped", addNode}},
+		"another data center":          {nodes: []Node{down("ann", 2), elsewhere}, says: []string{addNode}},
+		"no vote":                      {nodes: []Node{down("ann", 2), nonVoting}, says: []string{addNode}},
 	} {
 		cause := FindOutage(test.nodes, []Condition{{Condition: test.condition}}).Cause
 		if (cause == nil) != (test.says == nil) {

@@ -64,7 +64,9 @@ func (f *Facts) voterConditions() []Condition {
 	found := downVoters(slices.Values(f.Groups), alive)
 	for i, c := range found {
 		if slices.ContainsFunc(f.Succeeded, func(node id.Node) bool { return node.String() == c.Peer }) {
-			found[i].Remedy = "that node's machine runs with another data directory; " + formerDirectoryRemedy(c.Peer)
+			found[i].Remedy = "a node with another data directory runs at that node's address; " + formerDirectoryRemedy(c.Peer)
+		} else if f.isRolledBack(c.Peer) {
+			found[i].Remedy = upgradeAgainRemedy
 		}
 	}
 	return found
@@ -113,11 +115,15 @@ func downVoters(groups iter.Seq[*raftgroup.GroupStatus], alive map[id.Node]bool)
 }
 
 // DelayedTakeOver explains to a successor's wait why the votes of its predecessor do not move at once.
-func DelayedTakeOver(predecessor id.Node, replaceAfter time.Duration) Condition {
+func DelayedTakeOver(predecessor id.Node, replaceAfter time.Duration, isNamed bool) Condition {
+	why := "it has no NodeName"
+	if isNamed {
+		why = "another node has changed its data directory too"
+	}
 	return Condition{
 		Kind: condition.VoterDown, Severity: condition.Critical, Peer: predecessor.String(),
-		Cause: fmt.Errorf("%w: this node runs in place of node %s, and takes over only after ReplaceAfter (%v), because another node has changed its data directory too",
-			fault.ErrUnderReplicated, predecessor, replaceAfter),
+		Cause: fmt.Errorf("%w: this node runs in place of node %s, and takes over only after ReplaceAfter (%v), because %s",
+			fault.ErrUnderReplicated, predecessor, replaceAfter, why),
 		Remedy: formerDirectoryRemedy(predecessor.String()),
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/majority"
@@ -31,7 +32,9 @@ func (f *Facts) replicaConditions() (found []Condition) {
 		case g.QuorumLost:
 			c.Kind, c.Cause = condition.NoQuorum, withLast(fmt.Errorf("%w: %s", fault.ErrNoQuorum, cmp.Or(f.Leaderless[c.Structure], "no leader is known")), g.LastError)
 			c.Remedy = "start or reconnect a majority of the voters; if their disks are lost, see copycat recover -h"
-			if f.blockedFromVoters(g) {
+			if slices.ContainsFunc(f.Nodes, func(o gossip.Node) bool { return isOutdatedVoter(o, g) }) {
+				c.Remedy = "upgrade the voters that were rolled back: their release is too old for the structure's feature level; copycat upgrade shows each node's level"
+			} else if f.blockedFromVoters(g) {
 				c.Remedy = connectRemedy
 			} else if f.dependsOnOtherSite(g) {
 				c.Remedy = condition.PromoteRemedy
@@ -47,6 +50,9 @@ func (f *Facts) replicaConditions() (found []Condition) {
 			c.Remedy = "run a subscriber that keeps a copy, and keep every subscriber reading; a program that only writes should pass a nil provider"
 		default:
 			continue
+		}
+		if c.Severity == condition.Critical && isTooNew(g) {
+			c.Remedy = upgradeAgainRemedy
 		}
 		found = append(found, c)
 	}
@@ -80,6 +86,11 @@ func (f *Facts) subscriptionConditions() (found []Condition) {
 		noReplicaRemedy = condition.PromoteRemedy
 	}
 	add(o.NoReplica, condition.NoReplica, condition.Critical, noReplicaRemedy)
+	for i, c := range found {
+		if errors.Is(c.Cause, raftgroup.ErrNewerFormat) {
+			found[i].Remedy = upgradeAgainRemedy
+		}
+	}
 	add(o.NoSession, condition.NoSession, condition.Critical, "close other subscriptions to the structure")
 	add(o.Failed, condition.StateMachineFailed, condition.Critical, "fix the state machine, and subscribe again or restart the program")
 	maps.DeleteFunc(o.Provider, func(s id.Structure, _ error) bool { return o.NoBase[s] != nil || o.NoState[s] != nil })

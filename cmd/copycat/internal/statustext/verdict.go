@@ -249,7 +249,7 @@ func FirstCause(c clusterstatus.Cluster) string {
 		why = labels.shorten(c.Cause.Text) + " " + c.Cause.Remedy
 	case len(c.Conditions) > 0:
 		first := c.Conditions[0]
-		why = labels.shorten(fmt.Sprintf("%s on node %s: %s", first.Kind, clusterstatus.UniqueNames(c.Nodes).Of(first.Node), first.Cause)) + " (" + first.Remedy + ")"
+		why = fmt.Sprintf("%s on node %s: %s (%s)", first.Kind, labels.of(first.Node), labels.shorten(first.Cause), first.Remedy)
 	}
 	return display.Printable(string(c.Health) + ": " + why)
 }

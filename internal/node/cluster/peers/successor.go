@@ -15,8 +15,14 @@ import (
 // The successor must have the node's name too. An address alone can pass between unrelated nodes that restart together.
 // It need not be the younger of the two: a volume that was mounted late succeeds the empty one that stood in for it.
 func (v *View) IsSucceeded(node id.Node) bool {
+	o, _ := v.Recorded(node)
+	return o.Name != "" && v.IsDisplaced(node)
+}
+
+// IsDisplaced is IsSucceeded, also if neither node has a name. That is enough for advice, but not for moving a vote.
+func (v *View) IsDisplaced(node id.Node) bool {
 	o, recorded := v.Recorded(node)
-	if !recorded || o.Alive || o.Name == "" || v.Gossip() == nil {
+	if !recorded || o.Alive || v.Gossip() == nil {
 		return false
 	}
 	next, inUse := v.liveAt(o.Transport)
@@ -47,15 +53,16 @@ func (v *View) IsPredecessor(node id.Node) bool {
 	return roster.SharesMachine(self, o)
 }
 
-// DelayedPredecessors returns the nodes that this one has succeeded, and whose replicas may have to wait for ReplaceAfter.
+// DelayedPredecessors returns the nodes that this one has displaced, and whose replicas may have to wait for ReplaceAfter.
 func (v *View) DelayedPredecessors() (nodes []id.Node) {
 	self, _ := v.Known(v.Self)
-	if !v.swaps().HasOther(self) {
+	if self.Name != "" && !v.swaps().HasOther(self) {
 		return nil
 	}
 	for _, o := range v.Listed() {
-		isSucceeded := !o.Left && v.IsPredecessor(o.ID) && v.IsSucceeded(o.ID)
-		if isSucceeded && !roster.WasStandIn(o, self, v.ReplaceAfter) {
+		isDisplaced := !o.Left && v.IsPredecessor(o.ID) && v.IsDisplaced(o.ID)
+		skipsWait := self.Name != "" && roster.WasStandIn(o, self, v.ReplaceAfter)
+		if isDisplaced && !skipsWait {
 			nodes = append(nodes, o.ID)
 		}
 	}
