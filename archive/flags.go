@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -27,7 +28,7 @@ const refusalRetry = 10 * time.Second
 //
 // openURL opens a location that is not a directory. Pass s3.Open, or nil to accept only directories and link no S3 code.
 //
-// Call start once the node runs. Without -archive it does nothing. Otherwise it returns at once, and [Run] works in
+// Call start once the node runs. Without -archive, or with false, off, no or none, it archives nothing. Otherwise it returns at once, and [Run] works in
 // the background until [copycat.CopyCat.Shutdown], which waits for the last round. A store that refuses the
 // archive does not stop the node: the nodes report [copycat.ConditionArchiveFailed], and it is tried again every 10 s.
 // start fails with [copycat.ErrConfig] if the program has a flag of either name, and with [copycat.ErrClosed] after Shutdown.
@@ -43,7 +44,7 @@ func RegisterFlags(fs *flag.FlagSet, openURL func(string) (Store, error)) (start
 		kinds = "a directory"
 	}
 	settings := setting.Attach(fs, nodeconfig.Prefix, []setting.Setting{
-		{Name: "archive", Parse: f.parseLocation, Usage: "archive the cluster continuously to this `location`, " + kinds + "; the same on every node"},
+		{Name: "archive", Parse: f.parseLocation, Usage: "archive the cluster continuously to this `location`, " + kinds + ", or off; the same on every node"},
 		{Name: "archive-keep", Parse: f.parseKeep, Default: "168h", Usage: "keep every moment of this `time` restorable, such as 36h or 30d"},
 	})
 	return func(cc copycat.CopyCat) error {
@@ -57,9 +58,10 @@ func RegisterFlags(fs *flag.FlagSet, openURL func(string) (Store, error)) (start
 // flagValues is what the flags of RegisterFlags have said.
 type flagValues struct {
 	openURL func(string) (Store, error)
-	located bool  // -archive has a value, which may be invalid
-	store   Store // nil: no archive
-	doubt   error // the location is probably a mistake, which only a node with data accepts
+	located bool   // -archive has a value, which may be invalid
+	store   Store  // nil: no archive
+	offWord string // the value that has switched the archive off, if any
+	doubt   error  // the location is probably a mistake, which only a node with data accepts
 	keep    time.Duration
 }
 
@@ -67,6 +69,10 @@ type flagValues struct {
 func (f *flagValues) parseLocation(text string) (err error) {
 	text = strings.TrimSpace(text)
 	if f.located = text != ""; !f.located {
+		return nil
+	}
+	if usertext.IsOff(text) {
+		f.offWord = text
 		return nil
 	}
 	dir, isDir := setting.Directory(text)
@@ -82,6 +88,8 @@ func (f *flagValues) parseLocation(text string) (err error) {
 	}
 	if what := usertext.LiteralPath(text); what != "" {
 		f.doubt = usertext.Ambiguous("the archive's location is taken literally, and contains " + what)
+	} else if usertext.IsSwitch(text) {
+		f.doubt = usertext.Ambiguous(fmt.Sprintf("the archive's location is taken literally, and %q is no location: give a path or a URL, or ./%s for a directory of that name", text, text))
 	}
 	return f.doubt
 }
@@ -99,6 +107,7 @@ func (f *flagValues) parseKeep(text string) error {
 func (f *flagValues) start(cc copycat.CopyCat) error {
 	store := f.store
 	if store == nil {
+		f.warnOfAbandonedArchive(cc)
 		return nil
 	}
 	n, err := node.Of(cc)
@@ -128,6 +137,20 @@ func (f *flagValues) start(cc copycat.CopyCat) error {
 		}
 	}()
 	return nil
+}
+
+// warnOfAbandonedArchive reports an archive that an earlier release has kept in a directory with a name such as "off".
+func (f *flagValues) warnOfAbandonedArchive(cc copycat.CopyCat) {
+	if f.offWord == "" {
+		return
+	}
+	_, missing := os.Stat(filepath.Join(f.offWord, idObject))
+	if n, err := node.Of(cc); err == nil && missing == nil {
+		n.WarnOfConfig(nodeconfig.Warning{
+			Cause:  fault.Config("-archive %s means no archive, but the directory ./%[1]s holds one, which is no longer continued", f.offWord),
+			Remedy: fmt.Sprintf("write ./%s in -archive to continue it, or else delete that directory and run copycat archive -end; then restart the node", f.offWord),
+		})
+	}
 }
 
 // doubtfulStore continues an archive that a release has begun at a doubtful location, and begins none there.

@@ -48,6 +48,7 @@ func TestBadFlagsFailBeforeTheNodeStarts(t *testing.T) {
 		"needs -archive":       {"-archive-keep", "1h"},
 		"positive duration":    {"-archive", "dir", "-archive-keep", "7"},
 		"nothing has expanded": {"-config", file},
+		"is no location":       {"-archive", "true"},
 		"quotes":               {"-archive", `"/mnt/archive"`},
 	} {
 		_, err := parseFlags(nil, append(args, "-dir", t.TempDir())...)
@@ -171,5 +172,29 @@ func TestRefusalOutlastsAnotherNodesArchiver(t *testing.T) {
 		r.archiveOn(1, r.store, archive.Options{})
 		time.Sleep(20 * second)
 		r.expectNoWarnings()
+	})
+}
+
+func TestWordsThatSwitchTheArchiveOff(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := errors.Join(os.Mkdir("none", 0o700), archive.Dir("none").Create(t.Context(), "id", []byte("of an earlier release"))); err != nil {
+		t.Fatal(err)
+	}
+	simulate(t, 1, func(t *testing.T, r *rig) {
+		for _, word := range []string{"false", "Off", "no"} {
+			r.startByFlags("-archive", word, "-archive-keep", "1h")
+		}
+		time.Sleep(5 * second)
+		if got := r.warning(0, copycat.ConditionSuspectConfig); got != "" {
+			t.Errorf("without an earlier archive, the warning is %q", got)
+		}
+		r.startByFlags("-archive", "none")
+		time.Sleep(5 * second)
+		if got := r.warning(0, copycat.ConditionSuspectConfig); !strings.Contains(got, "./none holds one") {
+			t.Errorf("the warning is %q", got)
+		}
+		if files, _ := filepath.Glob("*/[a-z]*"); len(files) != 1 || r.Node(0).Status().Archive != nil {
+			t.Errorf("the node archives: %v", files)
+		}
 	})
 }

@@ -85,3 +85,13 @@ func LiteralPath(path string) string {
 	}
 	return ""
 }
+
+// IsOff reports whether a value is a word with which people switch a setting off.
+func IsOff(value string) bool {
+	return slices.Contains([]string{"false", "off", "no", "none"}, strings.ToLower(value))
+}
+
+// IsSwitch reports whether a value is a word with which people switch a setting on or off.
+func IsSwitch(value string) bool {
+	return IsOff(value) || slices.Contains([]string{"true", "on", "yes"}, strings.ToLower(value))
+}

@@ -9,10 +9,14 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
 const maxFile = 1 << 20
+
+// errSwitchForPath refuses a word such as "false" that names no file. Such a word must not turn security off.
+var errSwitchForPath = fault.Also(errors.New("expected a path, not a word that switches something on or off; to do without the file, omit the setting"), fs.ErrNotExist)
 
 // ReadFile reads every file that people edit: see usertext.Decode. Its error omits the path, where a
 // user may have put the secret itself.
@@ -28,6 +32,8 @@ func ReadFile(path string) (content []byte, err error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && usertext.LiteralPath(path) != "":
 		return nil, fmt.Errorf("%w; the path contains %s", err, usertext.LiteralPath(path))
+	case errors.Is(err, fs.ErrNotExist) && usertext.IsSwitch(path):
+		return nil, errSwitchForPath
 	case err != nil:
 		return nil, err
 	case len(content) > maxFile:

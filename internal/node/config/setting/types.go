@@ -5,6 +5,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -32,6 +34,10 @@ func Path(name string, to *string, usage string) Setting {
 			return errors.New("the path is empty")
 		case strings.Contains(text, "-----BEGIN"):
 			return errors.New("expected a path, not PEM text")
+		case usertext.IsSwitch(text):
+			if _, err := os.Stat(text); errors.Is(err, fs.ErrNotExist) {
+				return errSwitchForPath
+			}
 		}
 		*to, err = filepath.Abs(ExpandHome(text))
 		return err
