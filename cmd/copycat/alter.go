@@ -19,8 +19,11 @@ func defineAlteration(flags *flag.FlagSet, a *nodestatus.Alteration) {
 	number := func(name string, to **int, usage string) {
 		flags.Func(name, usage, func(text string) error {
 			n, err := strconv.Atoi(text)
+			if err != nil {
+				return errNotInteger
+			}
 			*to = &n
-			return errors.Unwrap(err)
+			return nil
 		})
 	}
 	number("voters", &a.Voters, "odd `number` of voters, 1 to 9")
@@ -46,8 +49,11 @@ func defineAlteration(flags *flag.FlagSet, a *nodestatus.Alteration) {
 	})
 	flags.Func("read-delay", "`duration` for which changes stay hidden, so that linearizable reads are local; 0 turns it off", func(text string) error {
 		d, err := time.ParseDuration(text)
+		if err != nil {
+			return errNotDuration
+		}
 		a.ReadDelay = &d
-		return err
+		return nil
 	})
 }
 

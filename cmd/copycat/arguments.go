@@ -27,7 +27,7 @@ func parseFlags(flags *flag.FlagSet, args []string, data bool) error {
 			flags.Usage()
 			return err
 		case err != nil:
-			return usageError(flags, describeFlagError(flags, err, data))
+			return usageError(flags, describeFlagError(flags, args, err, data))
 		}
 		rest, take := flags.Args(), min(1, flags.NArg())
 		if used := len(args) - len(rest); used > 0 && args[used-1] == "--" {
@@ -39,10 +39,10 @@ func parseFlags(flags *flag.FlagSet, args []string, data bool) error {
 }
 
 // flagError matches the errors of the flag package that are about a known flag or a plausible one. It has no types for them.
-var flagError = regexp.MustCompile(`(?s)^(?:flag provided but not defined: -([a-z][a-z-]{0,30})$|flag needs an argument: -([a-z-]+)$|invalid (?:boolean )?value ".*" for (?:flag )?-([a-z-]+): )`)
+var flagError = regexp.MustCompile(`(?s)^(?:flag provided but not defined: -([a-z][a-z-]{0,30})$|flag needs an argument: -([a-z-]+)$|invalid (?:boolean )?value ".*" for (?:flag )?-([a-z-]+): (.*))`)
 
 // describeFlagError never quotes what may have been meant as an operand, which can be a secret.
-func describeFlagError(flags *flag.FlagSet, err error, data bool) string {
+func describeFlagError(flags *flag.FlagSet, args []string, err error, data bool) string {
 	const way = "; write -- before an operand that begins with a dash"
 	switch match := flagError.FindStringSubmatch(err.Error()); {
 	case match == nil, data && match[1] != "":
@@ -54,10 +54,24 @@ func describeFlagError(flags *flag.FlagSet, err error, data bool) string {
 			return fmt.Sprintf("%v; the nearest is -%s", err, nearest)
 		}
 		return err.Error() + way
-	case data:
-		return "-" + match[2] + match[3] + " has no valid value" + way
+	case match[2] != "" && data:
+		return "-" + match[2] + " needs a value" + way
+	case match[2] != "":
+		return err.Error()
+	default:
+		reason := match[4]
+		if reason == "parse error" {
+			reason = expectation(flags.Lookup(match[3]))
+		}
+		if data {
+			hasValue := func(arg string) bool { return strings.HasPrefix(strings.TrimLeft(arg, "-"), match[3]+"=") }
+			if slices.ContainsFunc(args, hasValue) { // -NAME=VALUE is one argument, which may have been meant as an operand
+				reason += way
+			}
+			return "-" + match[3] + " has no valid value: " + reason
+		}
+		return strings.TrimSuffix(err.Error(), match[4]) + reason
 	}
-	return err.Error()
 }
 
 // parseAtMost reads the flags of a command that takes up to limit other arguments. It does not

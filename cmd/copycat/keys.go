@@ -59,8 +59,10 @@ var mapOnly = map[inquiry.Op]string{inquiry.GetAt: "-revision", inquiry.ListAt: 
 func (t *task) revisionFlag(req *inquiry.Request, past inquiry.Op) {
 	t.flags.Func("revision", "read a map as it was at this `revision`, which its history must still reach", func(text string) (err error) {
 		req.Op = past
-		req.Number, err = strconv.ParseUint(text, 10, 64)
-		return err
+		if req.Number, err = strconv.ParseUint(text, 10, 64); err != nil {
+			return errNotUnsigned
+		}
+		return nil
 	})
 }
 
@@ -108,7 +110,8 @@ type written struct {
 
 func putKey(ctx context.Context, t *task) error {
 	ttl := t.flags.Duration("ttl", 0, "let the key expire after this `time`")
-	limit := t.flags.Int("max-value-bytes", structures.MaxValueBytes, "accept a value of up to this `number` of bytes; one over the default raises a map to feature level 4")
+	limit := new(structures.MaxValueBytes)
+	t.flags.Var((*sizeValue)(limit), "max-value-bytes", "accept a value of up to this `size`, such as 6MiB; one over the default raises a map to feature level 4")
 	operands, err := t.parse(ctx, "MAP KEY VALUE", "Sets a key in a map or a sharded store. If VALUE is -, it comes from standard input.\n"+
 		"Write -- before a KEY or VALUE that begins with a dash.\n"+
 		"The bytes are stored as given. A program reads them as JSON, unless its values are strings or bytes, or it has a codec.")

@@ -41,12 +41,12 @@ func TestReadsAtARevision(t *testing.T) {
 			}
 		}
 		c.expect(1, "revision 4 is beyond the map's revision 3", "keys", "m", "-revision", "4")
-		c.expect(2, "-revision has no valid value", "get", "m", "a", "-revision", "-1")
+		c.expect(2, "-revision has no valid value: expected a whole number", "get", "m", "a", "-revision", "-1")
 
 		m := result(kv.Open[string](c.Context(), c.Node(1), "m"))(c)
 		noError(c, m.SetHistory(c.Context(), 1, 1))
 		noError(c, m.Close(c.Context()))
-		c.expect(1, "compacted: need 1, the oldest is 2", "get", "m", "a", "-revision", "1")
+		c.expect(1, "compacted: need 1, the oldest is 2; SetHistory", "get", "m", "a", "-revision", "1")
 	})
 }
 
@@ -70,10 +70,10 @@ func TestPutOfALargeValue(t *testing.T) {
 		put(2, "-max-value-bytes must be", 1, "0")
 		put(1, "MaxProposalBytes", 8<<20, "9000000")
 		setLevel(3)
-		put(0, "at revision 1", 1<<20, "6291456")
+		put(0, "at revision 1", 1<<20, "0x600000")
 		put(1, "upgrade", 1<<20+1, "6291456")
 		setLevel(4)
-		put(0, "at revision 2", 6<<20, "6291456")
+		put(0, "at revision 2", 6<<20, "6MiB")
 		if got := c.expect(0, "", "get", "m", "key", "-raw"); got != c.input {
 			c.Errorf("get prints %d bytes", len(got))
 		}
@@ -92,5 +92,21 @@ func TestShardedStoreRefusesWhatOnlyAMapTakes(t *testing.T) {
 		c.input = strings.Repeat("v", 1<<20+1)
 		c.expect(1, "only a map takes a value over 1 MiB", "put", "s", "key", "-", "-max-value-bytes", "2000000")
 		noError(c, s.Close(c.Context()))
+	})
+}
+
+func TestRefusedPutNamesTheNodeWithTheLimit(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	simulate(t, "a a a", func(c console) {
+		c.Stop(1)
+		c.Config(1).NodeName, c.Config(1).MaxProposalBytes = "small", 64<<10
+		noError(c, c.Start(1))
+		result(kv.Open[string](c.Context(), c.Node(1), "m"))(c)
+		c.healthy()
+		for _, size := range []int{100 << 10, 2 << 20} {
+			c.input = strings.Repeat("v", size)
+			c.expect(1, `MaxProposalBytes of node "small"`, "put", "m", "key", "-", "-max-value-bytes", "6MiB")
+		}
 	})
 }

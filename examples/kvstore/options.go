@@ -8,10 +8,13 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/dustin/go-humanize"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/examples/kvstore/internal/api"
@@ -46,7 +49,13 @@ func parseOptions(flags *flag.FlagSet, args []string) (*options, error) {
 	flags.Init("serve", flag.ExitOnError)
 	count(&o.shards, "shards", sharded.MaxShards, "`number` of shards of a new store (default 16)")
 	count(&o.limits.KeyChars, "max-key-chars", structures.MaxKeyBytes/utf8.UTFMax, "longest key in `characters` (default 128)")
-	count(&o.limits.ValueBytes, "max-value-bytes", structures.MaxValueBytes, "largest value in `bytes` (default 16384)")
+	flags.Func("max-value-bytes", "`size` of the largest value, such as 64KiB (default 16384)", func(text string) (err error) {
+		if size, err := humanize.ParseBytes(text); err == nil && !strings.Contains(text, ",") { // it would read 1,5KB as 15KB
+			text = strconv.FormatUint(size, 10)
+		}
+		o.limits.ValueBytes, err = cli.Number("it", text, 1, structures.MaxValueBytes)
+		return err
+	})
 	flags.DurationVar(&o.limits.Timeout, "timeout", 5*time.Second, "`time` after which a request gets 503")
 	flags.StringVar(&o.http, "http", "127.0.0.1:8080", "HTTP `address`; without a host it is on loopback")
 	flags.StringVar(&o.cert, "http-cert", "", "PEM `file` with a certificate, to serve HTTPS")

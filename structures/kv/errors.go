@@ -59,9 +59,9 @@ type CompactedError struct {
 	Oldest   uint64 // the oldest revision after it that the same call accepts
 }
 
-// Error names both revisions.
+// Error names both revisions, and the call that prevents the error.
 func (e *CompactedError) Error() string {
-	return fmt.Sprintf("%v: need %d, the oldest is %d", ErrCompacted, e.Revision, e.Oldest)
+	return fmt.Sprintf("%v: need %d, the oldest is %d; SetHistory sets how much history the map retains", ErrCompacted, e.Revision, e.Oldest)
 }
 
 // Unwrap returns [ErrCompacted].

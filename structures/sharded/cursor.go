@@ -68,7 +68,7 @@ func (c Cursor) resolve(ctx context.Context, rt *router) (sequences []uint64, er
 		case sequences[i] > h.GetSequence():
 			return nil, fmt.Errorf("%w: it is ahead of shard %d", ErrBadCursor, i)
 		case !shard.Retains(h, sequences[i]):
-			return nil, fmt.Errorf("shard %d: %w", i, ErrCompacted)
+			return nil, fmt.Errorf("shard %d: %w", i, errBeyondHistory)
 		}
 	}
 	return sequences, nil

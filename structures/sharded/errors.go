@@ -35,6 +35,9 @@ var (
 	ErrPartlyRestored = errors.New("a restore of the store has not finished")
 )
 
+// errBeyondHistory is ErrCompacted with its remedy.
+var errBeyondHistory = fmt.Errorf("%w; WithHistory sets how much history a new store retains", ErrCompacted)
+
 // refusal returns the error that a final response stands for, or nil.
 func refusal(r *pb.Response) error {
 	switch r.Code {
@@ -45,7 +48,7 @@ func refusal(r *pb.Response) error {
 	case pb.Code_TOKEN_REUSED:
 		return ErrIdempotencyKeyReused
 	case pb.Code_COMPACTED:
-		return ErrCompacted
+		return errBeyondHistory
 	case pb.Code_TOO_LARGE:
 		return fmt.Errorf("%w: %s", structures.ErrTooLarge, r.Detail)
 	}

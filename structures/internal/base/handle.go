@@ -207,7 +207,7 @@ func (h *handle) propose(ctx context.Context, session copycat.SessionID, version
 	case errors.Is(err, copycat.ErrNoResult):
 		return nil, fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, err)
 	case errors.Is(err, copycat.ErrProposalTooLarge):
-		return nil, fmt.Errorf("%w: %w", structures.ErrTooLarge, err)
+		return nil, h.blameNode(fmt.Errorf("%w: %w", structures.ErrTooLarge, err))
 	}
 	return nil, err
 }

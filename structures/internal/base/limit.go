@@ -70,7 +70,22 @@ func (l Limit) check(maxProposal int) error {
 }
 
 // CheckLimit refuses a limit that does not suit the handle's node.
-func (h *handle) CheckLimit(l Limit) error { return l.check(h.maxProposalBytes()) }
+func (h *handle) CheckLimit(l Limit) error {
+	err := l.check(h.maxProposalBytes())
+	if err != nil && l.bytes > 0 {
+		return h.blameNode(err)
+	}
+	return err
+}
+
+// blameNode names the node whose MaxProposalBytes has caused err. A command's write may run in any program that has
+// the structure open, and so under another limit than that of the node on DIR.
+func (h *handle) blameNode(err error) error {
+	if sub, ok := h.sub.(*copycat.Subscription); ok && node.Describe(sub) != "" {
+		return fmt.Errorf("%w; that is the MaxProposalBytes of node %q", err, node.Describe(sub))
+	}
+	return err
+}
 
 // maxProposalBytes returns that setting of the handle's node, or 0 if it is unknown.
 func (h *handle) maxProposalBytes() int {
@@ -86,7 +101,7 @@ func (h *handle) maxProposalBytes() int {
 // requireForCommand raises the feature level for a command, unless the node would refuse the command for its size.
 func (h *handle) requireForCommand(ctx context.Context, version byte, size int) error {
 	if limit := h.maxProposalBytes(); limit > 0 && size > limit {
-		return fmt.Errorf("%w: %w: %d bytes, the limit is %d", structures.ErrTooLarge, copycat.ErrProposalTooLarge, size, limit)
+		return h.blameNode(fmt.Errorf("%w: %w: %d bytes, the limit is %d", structures.ErrTooLarge, copycat.ErrProposalTooLarge, size, limit))
 	}
 	return h.Require(ctx, version)
 }
