@@ -21,9 +21,10 @@ func main() {
 	}
 	run, known := map[string]func(ctx context.Context, args []string, stdout, stderr io.Writer) int{
 		"compare": compare.Run, "report": compare.Report, "cluster": scenario.RunCluster, "failover": scenario.RunFailover, "wan": scenario.RunWAN, "standby": standby.Run, "all": compare.All, "check": compare.Check,
+		"takeover": scenario.RunTakeover,
 	}[os.Args[1]]
 	if !known {
-		fmt.Fprintf(os.Stderr, "no such command: %q; there are compare, report, cluster, failover, wan, standby, all and check, and bench itself, which takes flags alone: bench -h\n", os.Args[1])
+		fmt.Fprintf(os.Stderr, "no such command: %q; there are compare, report, cluster, failover, takeover, wan, standby, all and check, and bench itself, which takes flags alone: bench -h\n", os.Args[1])
 		os.Exit(2)
 	}
 	os.Exit(cli.Main(run, os.Args[2:]))

@@ -7,7 +7,7 @@
 # it imports, and vets the smallest peer: to compile them all takes minutes.
 set -euo pipefail
 cd "$(dirname "$0")"
-for dir in hashicorp etcd nats dragonboat; do
+for dir in hashicorp hashiraft etcd nats dragonboat; do
 	echo "$dir"
 	if [ "${1:-}" != quick ]; then
 		go -C "$dir" vet ./...

@@ -295,7 +295,8 @@ func TestScenariosAreWhole(t *testing.T) {
 	for _, s := range scenarios(&options{}) {
 		for _, p := range s.cases {
 			name := s.name + ", " + p.name
-			if names[name] || s.about == "" || s.seconds == 0 || p.entrants[0].system != copycat {
+			isOurs := p.entrants[0].system == copycat || p.entrants[0].system == hashiraft
+			if names[name] || s.about == "" || s.seconds == 0 || !isOurs {
 				t.Errorf("%s is twice, incomplete, or not about copycat", name)
 			}
 			names[name] = true

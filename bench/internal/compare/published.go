@@ -31,6 +31,10 @@ func published() []scenario {
 			}},
 		},
 		{
+			name: "takeover", cases: takeovers(), seconds: 30, warmup: 2,
+			about: "One FSM on hashiraft and on hashicorp/raft, each with its default timeouts, in three processes. The program's leader is also the Raft leader. The time runs from the signal until the next leader has applied its first command.",
+		},
+		{
 			name: "sites", cases: sites(), seconds: 4, warmup: 1, plot: report.SitesPlot,
 			about: "A node and a client in each of three data centers, with emulated round trips of 30 ms (1 to 2), 70 ms (1 to 3) and 100 ms (2 to 3). The leader is in the first. A run fails unless its puts and gets are linearizable.",
 		},
@@ -210,6 +214,17 @@ func footprint() []preset {
 		},
 		steadyDisk(entrant{nats, nats, []string{"-max-bytes", "67108864"}}),
 	}
+}
+
+// takeovers end with the next leader's first command, so their window is only a time limit.
+func takeovers() []preset {
+	row := func(name, fault string) preset {
+		return preset{
+			name: name, command: "takeover", flags: []string{"-fault", fault},
+			kind: report.KindTakeover, entrants: TakeoverSetup, fixed: true,
+		}
+	}
+	return []preset{row("the leader's process is killed", "kill"), row("the leader's process is paused", "pause")}
 }
 
 // amidFault is the load around a fault. Its rate leaves most of the window free: some systems answer

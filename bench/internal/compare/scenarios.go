@@ -11,13 +11,14 @@ import (
 // The systems are named after their directories in bench/peers, and releases after their commits.
 const (
 	copycat    = "copycat"
+	hashiraft  = "hashiraft" // CopyCat under its adapter for hashicorp/raft
 	hashicorp  = "hashicorp"
 	etcd       = "etcd"
 	nats       = "nats"
 	dragonboat = "dragonboat"
 )
 
-var systems = slices.Concat([]string{copycat, hashicorp, etcd, nats, dragonboat}, releases)
+var systems = slices.Concat([]string{copycat, hashiraft, hashicorp, etcd, nats, dragonboat}, releases)
 
 // scenario is a named set of cases.
 type scenario struct {
@@ -65,6 +66,7 @@ var (
 	ours = plain(copycat)
 	// By default hashicorp/raft checks its snapshot threshold every two minutes, so never inside the window.
 	hashicorpSnapshots = variant(hashicorp, "with snapshots", "-snapshot-interval", "2s")
+	hashicorpCounter   = entrant{hashicorp, hashicorp, []string{"-counter"}}
 	etcdUnwatched      = variant(etcd, "no watchers", "-watch=false")
 	// More requests in flight may help where latency is high, say the authors of hashicorp/raft.
 	hashicorpPiped = variant(hashicorp, "130 in flight", "-in-flight", "130")

@@ -1,5 +1,7 @@
 package compare
 
+import "slices"
+
 // Setup has each peer once, with its settings in the published runs of one kind of load.
 type Setup []entrant
 
@@ -8,6 +10,8 @@ var (
 	PlainSetup = Setup{plain(etcd), plain(hashicorp), plain(nats), plain(dragonboat)}
 	// WANSetup is the fastest across data centers.
 	WANSetup = Setup{etcdUnwatched, hashicorpPiped, natsAcked, plain(dragonboat)}
+	// TakeoverSetup has the systems that run a program with a leader. Both have the same FSM.
+	TakeoverSetup = Setup{plain(hashiraft), hashicorpCounter}
 )
 
 // LocalSetup is the fastest within one data center.
@@ -26,6 +30,11 @@ func (s Setup) Flags(system string) []string {
 		}
 	}
 	return nil
+}
+
+// Has reports whether a system is part of the setup.
+func (s Setup) Has(system string) bool {
+	return slices.ContainsFunc(s, func(e entrant) bool { return e.system == system })
 }
 
 func (s Setup) withOurs() []entrant { return append([]entrant{ours}, s...) }

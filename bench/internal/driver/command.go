@@ -17,6 +17,7 @@ const about = `bench measures CopyCat, through its public API. Beside that:
   bench report -h     tables and plots of earlier comparisons
   bench cluster -h    a steady load, with one process for each node
   bench failover -h   how long a SIGKILL of the leader's process stops commits
+  bench takeover -h   how soon a program on hashiraft or hashicorp/raft has its next leader
   bench wan -h        CopyCat or a peer between data centers: emulated, or your own
   bench all -h        everything that docs/performance.md shows
   bench check -h      the working tree against the last release`

@@ -15,6 +15,8 @@ type Child struct {
 	Dir string // for Place.Dir
 	// Kill sends SIGKILL. Wait returns how the process ended, and discards what is left of Out.
 	Kill, Wait func() error
+	// Pause sends SIGSTOP. It is nil for a process on another machine.
+	Pause func() error
 }
 
 // StartChild starts a node on this machine, and creates its directory unless that exists.
@@ -36,5 +38,8 @@ func StartChild(ctx context.Context, command []string, dir string, stderr io.Wri
 	if err := start(cmd); err != nil {
 		return nil, err
 	}
-	return &Child{In: in, Out: out, Dir: dir, Kill: cmd.Process.Kill, Wait: sync.OnceValue(cmd.Wait)}, nil
+	return &Child{
+		In: in, Out: out, Dir: dir,
+		Kill: cmd.Process.Kill, Wait: sync.OnceValue(cmd.Wait), Pause: func() error { return pause(cmd.Process) },
+	}, nil
 }

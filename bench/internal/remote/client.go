@@ -18,6 +18,9 @@ const (
 	OpGet  Op = "get"  // linearizable; a missing key has the empty value
 	OpLock Op = "lock" // acquires and releases a key of a lock set
 	OpOpen Op = "open" // creates a map with the key as its name
+	// OpLead waits until the node's program leads, and applies Value as the leader's command. It returns the
+	// number of commands that the program's state machine has applied.
+	OpLead Op = "lead"
 )
 
 // Call is one operation. The harness sends them one by one, so that a single clock orders those of all nodes.

@@ -82,6 +82,8 @@ func (c *Case) Metrics() (out []Metric) {
 		return []Metric{idleCPU, idleSent, memory, rss, anonymous, create, reopen}
 	case KindFailover:
 		return []Metric{silence}
+	case KindTakeover:
+		return []Metric{takeover}
 	case KindRecovery:
 		return []Metric{committed, stored, rss}
 	case KindDisk:

@@ -36,6 +36,7 @@ var (
 	sent      = Metric{"sent_bytes_per_payload_byte", "sent/payload", func(r *Result) float64 { return r.SentPerByte }, digits, 0}
 	share     = Metric{"share_of_disk", "of the disk", func(r *Result) float64 { return shareOf(r.Machine.DiskRate, r) }, percent, 0}
 	silence   = Metric{"silence_ms", "without commits", func(r *Result) float64 { return r.Silence * 1000 }, span, -1}
+	takeover  = Metric{"takeover_ms", "next leader's first command", func(r *Result) float64 { return r.Takeover * 1000 }, span, -1}
 	create    = Metric{"create_seconds", "creation", ofIdle(func(i *Idle) float64 { return i.Create * 1e6 }), span, -1}
 	reopen    = Metric{"reopen_seconds", "reopening", ofIdle(func(i *Idle) float64 { return i.Reopen * 1e6 }), span, -1}
 	idleCPU   = Metric{"cpu_percent_of_core", "CPU, % of a core", ofIdle(func(i *Idle) float64 { return i.CPU }), digits, -1}
@@ -122,13 +123,14 @@ func siteMetric(figure string, center int) Metric {
 	}, span, -1}
 }
 
-// The kinds of measurement, for Case.Measure. Result.Measure has only those that -measure names, and KindFailover.
+// The kinds of measurement, for Case.Measure. Result.Measure has only those that -measure names, KindFailover and KindTakeover.
 const (
 	KindLoad     = "load"
 	KindIdle     = "idle"
 	KindRecovery = "recovery"
 	KindDisk     = "disk"
 	KindFailover = "failover"
+	KindTakeover = "takeover" // a program's leader is lost
 	KindRate     = "rate"     // the throughput is given, so latency and cost are compared
 	KindSteady   = "steady"   // disk use is sampled under a given load
 	KindOverload = "overload" // more is offered than the system takes
@@ -149,6 +151,8 @@ func Metrics(measure string) []Metric {
 		return []Metric{idleCPU, idleSent, memory, threads, rss, anonymous, create, reopen, woken, awake, others}
 	case KindFailover:
 		return []Metric{silence, given, p50, p99, cpu, rss, others}
+	case KindTakeover:
+		return []Metric{takeover}
 	case KindRecovery:
 		return []Metric{committed, opened, fill, stored, rss, others}
 	case KindDisk:

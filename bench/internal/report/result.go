@@ -60,10 +60,12 @@ type Result struct {
 	// Silence is the longest time in which some proposer had nothing applied, of
 	// those that began in the window: one that outlasts it counts to its end.
 	Silence float64 `json:"silence_ms"`
+	// Takeover is the time from a fault of the program's leader until the next leader's first command was applied.
+	Takeover float64 `json:"takeover_ms,omitempty"`
 
 	Errors Errors `json:"errors"`
 
-	// Measure is "load", "idle", "failover", "recovery" or "disk"; empty: load.
+	// Measure is "load", "idle", "failover", "takeover", "recovery" or "disk"; empty: load.
 	Measure  string    `json:"measure,omitempty"`
 	Idle     *Idle     `json:"idle,omitempty"`
 	Recovery *Recovery `json:"recovery,omitempty"`

@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/ports"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
+	"github.com/copycat-replication/copycat/bench/peers/hashicorp/counter"
 )
 
 const (
@@ -67,6 +68,9 @@ type proposed struct {
 }
 
 func (s *settings) open(ctx context.Context, dir string, l *load.Load) (load.System, error) {
+	if s.counter {
+		return nil, counter.ErrNoLoad
+	}
 	p := l.Plan()
 	at, err := ports.Keep(dir, (1+p.Structures)*p.Nodes)
 	if err != nil {
@@ -77,11 +81,15 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (load.Sys
 
 func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) (load.System, error) {
 	members, receivers := place.Endpoints()
-	return s.start(ctx, place.Dir, l, append(members, place.MoreEndpoints()...), receivers)
+	sys, err := s.start(ctx, place.Dir, l, append(members, place.MoreEndpoints()...), receivers)
+	if err != nil || !s.counter {
+		return sys, err
+	}
+	return counter.Program{System: sys, Lead: sys.member(place.Self, 0).lead}, nil
 }
 
 // start starts the members and the receivers that are here.
-func (s *settings) start(ctx context.Context, dir string, l *load.Load, members, receivers []ports.Endpoint) (_ load.System, err error) {
+func (s *settings) start(ctx context.Context, dir string, l *load.Load, members, receivers []ports.Endpoint) (_ *cluster, err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	p := l.Plan()
@@ -201,7 +209,11 @@ func (s *settings) startMember(dir string, node int, at ports.Endpoint, servers 
 	if err != nil {
 		return m, fmt.Errorf("bootstrap: %w", err)
 	}
-	if m.raft, err = raft.NewRaft(config, &machine{consumer: consumer, callers: &m.callers}, logs, m.log, kept, m.transport); err != nil {
+	var fsm raft.FSM = &machine{consumer: consumer, callers: &m.callers}
+	if s.counter {
+		fsm = &counter.FSM{}
+	}
+	if m.raft, err = raft.NewRaft(config, fsm, logs, m.log, kept, m.transport); err != nil {
 		return m, fmt.Errorf("raft: %w", err)
 	}
 	return m, nil
@@ -217,6 +229,19 @@ func (c *cluster) Leader(structure int) (int, error) {
 		}
 	}
 	return 0, fmt.Errorf("structure %d: no node leads it", structure)
+}
+
+// lead waits until this member leads. Raft applies a new leader's first command after all earlier ones, so the
+// counter needs no Barrier.
+func (m *member) lead(ctx context.Context) (counter.Leader, error) {
+	for m.raft.State() != raft.Leader {
+		select {
+		case <-m.raft.LeaderCh():
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return m.raft, nil
 }
 
 // Propose applies at the leader, and forwards elsewhere. Who has forwarded once goes on

@@ -33,4 +33,6 @@
 // proposers on followers there is a forwarder here, of the cheapest kind: one
 // TCP connection from the proposer to the leader's node with frames of length
 // and payload, as many in a packet as there are, and one byte back for each.
+//
+// With the flag -counter, the nodes run the program of package counter for "bench takeover".
 package main

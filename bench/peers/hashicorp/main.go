@@ -28,6 +28,7 @@ func command() *cli.Command {
 			f.DurationVar(&s.commit, "commit-timeout", 0, "CommitTimeout, a `duration`; 0: the library's 50ms, and 2ms with proposers on followers")
 			f.Uint64Var(&s.snapshot, "snapshot-entries", snapshotEntries, "SnapshotThreshold, in `entries`; CopyCat's default is the same")
 			f.DurationVar(&s.interval, "snapshot-interval", 0, "SnapshotInterval, a `duration`; 0: the library's 2m, or 5s with a lowered -snapshot-entries")
+			f.BoolVar(&s.counter, "counter", false, "run the FSM of bench takeover, which takes no load")
 		},
 		Settings: s.String,
 		Open:     s.open,
@@ -42,6 +43,7 @@ type settings struct {
 	segment                int
 	snapshot               uint64
 	commit, interval       time.Duration
+	counter                bool
 }
 
 // commitTimeout is after how long without proposals followers are told of what
