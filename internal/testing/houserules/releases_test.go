@@ -2,6 +2,8 @@ package houserules
 
 import (
 	"fmt"
+	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -28,8 +30,67 @@ func TestListsOfReleasesAgree(t *testing.T) {
 			t.Errorf("internal/sys/release says that release %s is still to come", r.Number)
 		}
 	}
-	// A module that imports only hashiraft gets the library that hashiraft requires.
-	if last := released.Last(); !strings.Contains(readFile(t, "hashiraft/go.mod"), "-"+last.Commit[:12]) {
-		t.Errorf("hashiraft/go.mod must require the latest release, %s", last.Short)
+	if fault := requirementFault(t, readFile(t, "hashiraft/go.mod")); fault != "" {
+		t.Errorf("hashiraft/go.mod %s. CONTRIBUTING.md has the command, under \"Making a release\".", fault)
 	}
+}
+
+// requiredCore captures the time and the commit of the pseudo-version that a go.mod requires of the library.
+var requiredCore = regexp.MustCompile(`(?m)^\tgithub.com/copycat-replication/copycat v0\.0\.0-(\d{14})-([0-9a-f]{12})$`)
+
+// requirementFault says what is wrong with the library that hashiraft's go.mod requires, or returns "". A module that
+// imports only hashiraft gets that library. It must be the latest release, or a later commit of this history.
+func requirementFault(t *testing.T, goMod string) string {
+	t.Helper()
+	last, found := released.Last(), requiredCore.FindStringSubmatch(goMod)
+	if found == nil {
+		return "requires no pseudo-version of the library"
+	}
+	if _, err := git("cat-file", "-e", last.Commit); err != nil && os.Getenv("COPYCAT_REQUIRE_RELEASE") == "" {
+		t.Skipf("the git history lacks the latest release: %v", err)
+	}
+	stamp, commit := found[1], found[2]
+	if _, err := git("merge-base", "--is-ancestor", commit, "HEAD"); err != nil {
+		return fmt.Sprintf("requires %s, which is not in this history", commit)
+	}
+	if _, err := git("merge-base", "--is-ancestor", last.Commit, commit); err != nil {
+		return fmt.Sprintf("requires %s, which lacks the latest release, %s", commit, last.Short)
+	}
+	if want, err := git("show", "-s", "--date=format-local:%Y%m%d%H%M%S", "--format=%cd", commit); err != nil || stamp != want {
+		return fmt.Sprintf("dates %s to %s, and Go accepts only its commit time, %s", commit, stamp, want)
+	}
+	return ""
+}
+
+func TestWrongRequirementsAreFound(t *testing.T) {
+	t.Parallel()
+	versionOf := func(commit string) string {
+		version, err := git("show", "-s", "--date=format-local:%Y%m%d%H%M%S", "--format=v0.0.0-%cd-%H", commit)
+		if err != nil {
+			t.Skipf("the git history lacks %s: %v", commit, err)
+		}
+		return version[:len("v0.0.0-20060102150405-0123456789ab")]
+	}
+	last := released.Last().Commit
+	for _, c := range []struct{ version, want string }{
+		{versionOf(last), ""},
+		{versionOf("HEAD"), ""},
+		{versionOf(last + "^"), "lacks the latest release"},
+		{"v0.0.0-20060102150405-0123456789ab", "not in this history"},
+		{"v0.0.0-20060102150405-" + last[:12], "commit time"},
+		{"v0.0.0", "no pseudo-version"},
+	} {
+		got := requirementFault(t, "\tgithub.com/copycat-replication/copycat "+c.version+"\n")
+		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: %q, want %q", c.version, got, c.want)
+		}
+	}
+}
+
+// git runs in UTC, the zone of pseudo-versions.
+func git(args ...string) (string, error) {
+	cmd := exec.Command("git", args...)
+	cmd.Env = append(os.Environ(), "TZ=UTC")
+	out, err := cmd.Output()
+	return strings.TrimSpace(string(out)), err
 }
