@@ -316,3 +316,34 @@ func TestLeaderWithAFullDiskIsReplaced(t *testing.T) {
 		s.apply(s.leadWithin(time.Minute, 1, first), "k")
 	})
 }
+
+// hungLedger does not return from Apply until it is released.
+type hungLedger struct {
+	*ledger
+	released chan struct{}
+}
+
+func (l hungLedger) Apply(log *raft.Log) any {
+	<-l.released
+	return l.ledger.Apply(log)
+}
+
+func TestLeaderWithAHungFSMCanResign(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *servers) {
+		fsm := hungLedger{newLedger(), make(chan struct{})}
+		defer close(fsm.released)
+		s.groups[0] = modelrig.Must(hashiraft.Open(s.ctx, s.Node(0), jobs, fsm, asCandidate(0)))(t)
+		s.open(1)
+		first := s.lead(0)
+		hung := modelrig.Go(func() (bool, error) { return true, first.Apply([]byte("k=x"), 0).Error() })
+		time.Sleep(20 * time.Second)
+		modelrig.Is(t, first.Context().Err(), nil)
+
+		brief, cancel := context.WithTimeout(s.ctx, 100*time.Millisecond)
+		defer cancel()
+		modelrig.Is(t, first.Resign(brief), context.DeadlineExceeded)
+		s.leadWithin(1100*time.Millisecond, 1, first)
+		same(t, modelrig.Err(hung()), raft.ErrLeadershipLost)
+		modelrig.Equal(t, s.fsms[1].values()["k"], "x")
+	})
+}

@@ -11,6 +11,9 @@ import (
 	"github.com/copycat-replication/copycat"
 )
 
+// resignGrace is how long a resignation waits for the commands in flight. A hung FSM would never answer them.
+const resignGrace = time.Second
+
 // Leader is one term in which this process leads. It is safe for concurrent use.
 //
 // Its commands are fenced: each is applied before the next term begins, or never. A Leader proposes only in the session
@@ -21,9 +24,11 @@ type Leader struct {
 	session *copycat.Session
 	term    uint64
 
-	inSession context.Context // of its proposals, which a resignation lets finish
+	inSession context.Context // the parent of the next two
 	inTerm    context.Context
 	endTerm   context.CancelCauseFunc
+	inFlight  context.Context // of the commands, which outlast a resignation by resignGrace
+	abandon   context.CancelFunc
 
 	mu       sync.Mutex
 	closed   bool           // no command may begin, because the resignation must be the last change
@@ -38,6 +43,7 @@ func newLeader(sub *copycat.Subscription, terms *termBoard, session *copycat.Ses
 	var release context.CancelCauseFunc
 	l.inSession, release = during(sub, session)
 	l.inTerm, l.endTerm = context.WithCancelCause(l.inSession)
+	l.inFlight, l.abandon = context.WithCancel(l.inSession)
 	context.AfterFunc(l.inTerm, func() {
 		defer close(l.over)
 		defer release(nil)
@@ -51,7 +57,9 @@ func (l *Leader) finish() {
 	l.mu.Lock()
 	l.closed = true
 	l.mu.Unlock()
+	grace := time.AfterFunc(resignGrace, l.abandon)
 	l.commands.Wait()
+	grace.Stop()
 	if resign(l.inSession, l.sub, l.session) {
 		close(l.resigned)
 		pause(l.inSession, resignedPause)
@@ -89,7 +97,7 @@ func (l *Leader) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture 
 		return future{err: raft.ErrNotLeader}
 	}
 	defer l.commands.Done()
-	ctx, cancel := within(l.inSession, timeout)
+	ctx, cancel := within(l.inFlight, timeout)
 	defer cancel()
 	result, err := l.sub.ProposeInSession(ctx, l.session.ID(), encodeChange(log))
 	if applied, ok := result.(future); ok && err == nil {
@@ -127,10 +135,11 @@ func (l *Leader) Verify(timeout time.Duration) raft.Future {
 	return future{err: err}
 }
 
-// Resign ends the term, after the commands in flight, and waits until that has committed. Another candidate then wins,
-// if one is waiting: this process does not campaign for a second. If ctx ends first, the resignation continues in
-// the background. The error is raft.ErrNotLeader if the term had already ended, and raft.ErrLeadershipLost if it
-// was lost meanwhile.
+// Resign ends the term, and waits until the FSM has applied the resignation. Commands in flight get a second to
+// finish first. Another candidate then wins, if one is waiting: this process does not campaign for a second.
+//
+// If ctx ends first, the resignation continues in the background. The error is raft.ErrNotLeader if the term had
+// already ended, and raft.ErrLeadershipLost if it was lost meanwhile.
 func (l *Leader) Resign(ctx context.Context) error {
 	if !l.leads() {
 		return raft.ErrNotLeader
