@@ -14,7 +14,7 @@
 //   - internal/subscription has everything that calls user code or waits for it.
 //   - internal/rebalance is the leader's membership policy, and internal/planner its pure core.
 //   - internal/snapkeeper owns a replica's snapshots. internal/emptypoll decides whether an empty one is adopted, and
-//     internal/retention how much log stays.
+//     internal/retention how much log stays. internal/takesnapshot is the caller of a snapshot on request.
 //   - internal/balance picks the moves that even out the nodes of a data center.
 //   - internal/snapfiles, liveness, clustertime, lease, hostenv and sched are services that the groups of a node share.
 //   - internal/grouplog defines what a group's log means, and internal/readdelay when an entry becomes
@@ -32,6 +32,7 @@
 //   - Removal and recovery: host_offline.go, host_deletion.go, host_vacate.go, host_stopped.go,
 //     host_setaside.go, host_supersede.go, superseded.go, rebuild.go, host_rebuild.go, snapshot_audit.go.
 //   - Backup and restore: host_export.go, host_import.go, host_readlog.go. Copies outside a group: mirror.go.
+//   - A snapshot on request: host_takesnapshot.go.
 //   - Other hosts: host_rpc.go, host_peers.go, host_pings.go, host_handover.go, host_admin.go, host_time.go,
 //     host_spares.go, host_gatedoptions.go.
 //   - Status and health: host_status.go, host_explain.go, host_health.go, host_healthserver.go,

@@ -64,6 +64,8 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		body, err = srv.serveHealth(ctx, request)
 	case wire.MethodKey:
 		body, err = srv.serveKey(ctx, request)
+	case wire.MethodTakeSnapshot:
+		body, err = srv.serveTakeSnapshot(ctx, request)
 	case wire.MethodWritable:
 		body, err = &grouppb.WritableResponse{}, srv.writable(ctx)
 	case wire.MethodStandby:

@@ -117,6 +117,12 @@ func (r *Replay) WriteDueSnapshot(to io.Writer, random io.Reader) (bool, error) 
 	return r.inner.WriteDueSnapshot(to, filler(random))
 }
 
+// WriteSnapshot is WriteDueSnapshot for a snapshot that need not be due. It fails if digests contradict the snapshot
+// that the copy began with.
+func (r *Replay) WriteSnapshot(to io.Writer, random io.Reader) error {
+	return r.inner.WriteSnapshot(to, filler(random))
+}
+
 // Position covers the last entry.
 func (r *Replay) Position() Position { return r.inner.Position() }
 

@@ -65,6 +65,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/snapkeeper":    {"../digestvote", "../emptypoll", "../grouplog", "../sched", "../snapfiles", "pb/grouppb", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/storagehealth": {"../grouplog", "../lazymap", "raftgroup/api", "wal"},
 	"raftgroup/internal/subscription":  {"../divergence", "../grouplog", "../hostenv", "../lazymap", "../lease", "../position", "../readdelay", "../wire", "internal/crypt/keys", "internal/fault/cause", "internal/fault", "internal/fault/ending", "internal/fault/quorum", "raftgroup/api", "snapshot", "wal"},
+	"raftgroup/internal/takesnapshot":  {"../hostenv", "../wire", "internal/fault", "pb/grouppb", "raftgroup/api"},
 	"raftgroup/internal/wire":          {"../grouplog", "pb/grouppb", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/replica":       {"internal/crypt/...", "pb/grouppb", "raftgroup/api", "raftgroup/internal/...", "snapshot", "wal"},
 	"raftgroup":                        {"pb/grouppb", "placement", "raftgroup/...", "snapshot", "wal"},

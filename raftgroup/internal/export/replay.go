@@ -3,6 +3,7 @@ package export
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -152,13 +153,21 @@ func (r *Replay) WriteDueSnapshot(to io.Writer, random crypt.Random) (bool, erro
 	if !r.needsSnapshot() {
 		return false, nil
 	}
+	return true, r.WriteSnapshot(to, random)
+}
+
+// WriteSnapshot implements raftgroup.Replay.WriteSnapshot.
+func (r *Replay) WriteSnapshot(to io.Writer, random crypt.Random) error {
+	s := r.State()
+	if s.IsSnapshotDisputed() {
+		return fmt.Errorf("%w: the last snapshot may be wrong, so only a subscriber can replace it", api.ErrDiverged)
+	}
 	write, err := r.machine.Capture()
 	if err != nil {
-		return false, err
+		return err
 	}
-	s := r.State()
 	if s.Encryption == nil {
-		return true, write(to)
+		return write(to)
 	}
 	sealed, err := s.Encryption.Active().NewWriter(to, r.ring, s.Index, random)
 	if err == nil {
@@ -167,5 +176,5 @@ func (r *Replay) WriteDueSnapshot(to io.Writer, random crypt.Random) (bool, erro
 	if err == nil {
 		err = sealed.Close()
 	}
-	return true, err
+	return err
 }

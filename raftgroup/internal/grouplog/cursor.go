@@ -74,6 +74,7 @@ type Delivery struct {
 	request    SnapshotRequest
 	ForOthers  bool           // the request follows another subscriber's empty result
 	LastResort bool           // see Outcome
+	Invited    uint64         // see Outcome
 	Sessions   []SessionEvent // of an entry of any kind
 	Epoch      bool           // the epoch of the cursor's state begins here
 }
@@ -210,6 +211,7 @@ func (c *Cursor) interpret(o Outcome, lend bool) Delivery {
 			c.lastRequest = o.Index
 			return Delivery{Kind: DeliverMake, request: *c.State.Request, ForOthers: o.Empty != nil, LastResort: o.LastResort}
 		}
+		return Delivery{Invited: o.Invited}
 	}
 	return Delivery{}
 }

@@ -96,6 +96,7 @@ type Outcome struct {
 	Refusal     *grouppb.SnapshotRefusal // the refusal that a request carries, or nil
 	LastResort  bool                     // even an incomplete copy must produce the requested snapshot
 	Dispensable bool                     // every member can continue without the requested snapshot
+	Invited     uint64                   // the live session that may produce a snapshot here, although none is requested
 }
 
 // NewState is the state before the first entry. It shares members, which nobody
@@ -275,6 +276,9 @@ func (s *State) applyRequest(m *grouppb.SnapshotRequest, o *Outcome) {
 	o.Session, o.Required = m.Session, m.Required
 	o.Poll, o.Empty = m.Poll, m.Empty
 	o.Refusal, o.Dispensable, o.LastResort = m.Refusal, m.Dispensable, s.isSearchUnchangedSince(m.LastResortAt)
+	if s.IsLive(m.Invited) && !s.Deleted {
+		o.Invited = m.Invited
+	}
 	if o.OK = s.IsLive(m.Session) && !s.Deleted; o.OK {
 		s.Request = &SnapshotRequest{Index: o.Index, commits: s.Commits, bytes: s.bytes, Session: m.Session, Attempt: m.Attempt, clock: s.Clock}
 	}

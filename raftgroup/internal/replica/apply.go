@@ -79,6 +79,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		g.store.empties.SessionEnded(o, g.now)
 	case grouplog.KindSnapshotRequest:
 		isNew := o.Index > g.rn.startCommit
+		g.sessions.onInvited(o, g.now)
 		g.store.empties.Requested(g.state, o, g.now)
 		g.store.refusals.Requested(g.state, o, g.now)
 		if g.carryOut(g.snaps.Requested(g.snapshotFacts(), o, isNew)); o.OK && isNew {

@@ -33,6 +33,7 @@
 //
 //   - appender (append.go): writes in flight, and back pressure.
 //   - sessions and endingSessions (sessions*.go): attached subscriptions and their proposals.
+//   - invitation (invitation.go): a snapshot that a caller of TakeSnapshot waits for.
 //   - pendingRecords (apply.go) and readIndex (readindex.go, readroute.go): callers that wait for the group.
 //   - reclaimer (reclaim.go): disk space after a mass deletion.
 //   - leaderDuties (leader*.go): snapshot requests, session expiry and membership changes.

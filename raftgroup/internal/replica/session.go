@@ -45,6 +45,7 @@ type Session struct {
 	basing           retry.Backoff // of the base
 	answering        retry.Backoff // of an "empty" answer
 	refusing         retry.Backoff // of the refusal of a snapshot
+	invitation       *invitation   // the last one; nil: there was none
 }
 
 // NewSession creates a subscription that is not attached, and that nothing serves yet.

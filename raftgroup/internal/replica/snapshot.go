@@ -134,7 +134,7 @@ func (g *Replica) reviewMade() {
 type snapshotMade snapkeeper.Product
 
 func (r snapshotMade) handle(g *Replica) {
-	r.HasDigest = g.sessions.hasDigest(r.Ref)
+	r.HasDigest, r.MustShare = g.sessions.hasDigest(r.Ref), g.sessions.noteStored(r.Ref, g.now)
 	g.carryOut(g.snaps.Made(g.snapshotFacts(), snapkeeper.Product(r)))
 	if g.snaps.Unannounced() == r.Ref {
 		g.reviewMade()

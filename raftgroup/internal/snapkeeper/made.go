@@ -33,13 +33,15 @@ type made struct {
 	ref        snapshot.Ref
 	last       LastSnapshot      // if madeEmpty
 	check      *digestvote.Check // nil if its producer has no digest for it
-	proposedAt time.Time         // its announcement, or a question to the other subscribers
+	mustShare  bool
+	proposedAt time.Time // its announcement, or a question to the other subscribers
 }
 
 // Product is a snapshot that a subscriber on this node has stored and pinned.
 type Product struct {
 	Ref       snapshot.Ref
 	HasDigest bool
+	MustShare bool // a caller waits until every replica holds it
 	// EmptyAfter is nil, unless the snapshot is empty and its producer has never shown any state.
 	EmptyAfter *LastSnapshot
 }
@@ -58,7 +60,7 @@ func (k *Keeper) Made(f Facts, p Product) []Action {
 	}
 	e := event{Keeper: k, Facts: f}
 	e.dropMade()
-	k.made = made{state: madeTrusted, ref: p.Ref}
+	k.made = made{state: madeTrusted, ref: p.Ref, mustShare: p.MustShare}
 	if p.EmptyAfter != nil {
 		k.made.state, k.made.last = madeEmpty, *p.EmptyAfter
 	}
@@ -126,7 +128,7 @@ func (k *Keeper) Review(f Facts, r Review) []Action {
 		e.dropMade()
 	default:
 		record := &grouppb.SnapshotAnnounce{Ref: grouplog.EncodeRef(k.made.ref), Node: slices.Clone(f.Node[:]), Stateless: k.made.state == madeEmpty}
-		if !r.AlwaysShare {
+		if !r.AlwaysShare && !k.made.mustShare {
 			record.Optional = e.markFor(k.made.ref.Size)
 		}
 		k.made.proposedAt = f.Now

@@ -108,3 +108,9 @@ func TestLearnerKeepsNoLogForAFallback(t *testing.T) {
 	s.expect(actions, "")
 	s.check(index == ref.Index, "the log is dropped")
 }
+
+func TestInvitedSnapshotIsShared(t *testing.T) {
+	s := newScript(t, "abc", 1)
+	s.keeper.Made(s.facts(), Product{Ref: s.request(1), MustShare: true})
+	s.expect(s.review(), "announce A")
+}

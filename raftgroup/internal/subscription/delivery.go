@@ -134,14 +134,25 @@ func (d *deliverer) advance() step {
 			dl.obstacles.failedMake.Store(max(dl.obstacles.failedMake.Load(), d.index()))
 			return 0 // another failure would make the consumer reload; the leader's own requests try it again
 		}
-		at, err := d.cursor.State.Clone()
-		if err != nil {
-			dl.report(err)
-			return 0
+		return d.beginMake(&rendezvous{lastResort: e.LastResort})
+	}
+	if e.Invited != 0 && e.Invited == d.cursor.Session {
+		if inv := dl.invitation.Load(); inv.isOpenAt(d.index(), dl.env.Clock.Now()) {
+			return d.beginMake(&rendezvous{invitation: inv})
 		}
-		return d.beginRendezvous(&rendezvous{make: true, state: at, maker: d.cursor.Session, lastResort: e.LastResort})
 	}
 	return 0
+}
+
+// beginMake makes a snapshot due at the cursor's position.
+func (d *deliverer) beginMake(r *rendezvous) step {
+	at, err := d.cursor.State.Clone()
+	if err != nil {
+		d.delivery.report(err)
+		return 0
+	}
+	r.make, r.state, r.maker = true, at, d.cursor.Session
+	return d.beginRendezvous(r)
 }
 
 // reader is what the log is read through. A consumer that has made a snapshot is behind all

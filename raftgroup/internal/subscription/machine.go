@@ -220,6 +220,9 @@ func (m *machine) capture(r *rendezvous) {
 	if m.proxy {
 		return // an older leader has asked
 	}
+	if r.invitation != nil && !m.acceptInvitation(r) {
+		return
+	}
 	if m.broken != nil || m.writing.Load() {
 		m.obstacles.skippedMake.Store(r.state.Index)
 		return // the one before is being written still
@@ -228,6 +231,8 @@ func (m *machine) capture(r *rendezvous) {
 		m.decline(r.state.Index)
 		return
 	}
+	m.obstacles.capturing.Store(true)
+	defer m.obstacles.capturing.Store(false)
 	var write func(io.Writer) error
 	err := m.call("Capture", func() (err error) {
 		if write, err = m.cfg.Machine.Capture(); err == nil && write == nil {
@@ -237,7 +242,7 @@ func (m *machine) capture(r *rendezvous) {
 	})
 	if err != nil {
 		if m.broken == nil {
-			snapshots{m.link}.failMake(r.state, err)
+			snapshots{m.link}.failMake(r, err)
 		}
 		return
 	}
@@ -248,7 +253,7 @@ func (m *machine) capture(r *rendezvous) {
 		err := errWriteEnded // unless it returns
 		defer func() {
 			if err != nil && m.env.Ctx.Err() == nil {
-				snapshots{m.link}.failMake(r.state, err)
+				snapshots{m.link}.failMake(r, err)
 			}
 		}()
 		if err = m.write(r, write); err == nil {

@@ -20,6 +20,7 @@ type obstacles struct {
 	declinedMake atomic.Uint64 // the same, if the reason was an incomplete copy
 	skippedMake  atomic.Uint64 // index of the last request that came while an earlier snapshot was being written
 	abstainedAt  atomic.Uint64 // index of the last request at which an incomplete copy withheld its digest
+	capturing    atomic.Bool   // the program is busy with the position of a snapshot, apart from machine.writing
 
 	incomplete     atomic.Pointer[error] // what the copy has dropped
 	failedRestores atomic.Int32          // calls of Restore since the last one that succeeded

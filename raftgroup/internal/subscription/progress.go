@@ -84,7 +84,10 @@ func (m *machine) enter(at *grouplog.State, e *grouplog.Delivery, session uint64
 	if e.Kind != grouplog.DeliverBase {
 		m.beginEntry(at, e)
 	}
-	if at.Request != nil && at.Request.Index == at.Index && !m.resume.covers(at.Index, position.CallLast) {
+	isRequest := at.Request != nil && at.Request.Index == at.Index
+	if (isRequest || e.Invited != 0) && !m.resume.covers(at.Index, position.CallLast) {
+		m.obstacles.capturing.Store(true)
+		defer m.obstacles.capturing.Store(false)
 		m.savePosition(at)
 		m.takeDigest(at, session)
 	}

@@ -22,6 +22,8 @@ type rendezvous struct {
 	maker uint64
 	// make: even an incomplete copy must.
 	lastResort bool
+	// make: nil for a request, which is in the applied state.
+	invitation *Invitation
 
 	rewind *grouplog.State // set by who has loaded a snapshot: delivery goes on after this
 	missed uint64          // entries that were applied while a snapshot was written
@@ -117,6 +119,10 @@ func (dl *delivery) serve(r *rendezvous) ([]byte, error) {
 // has applied all before the nil and nothing after it, so the state is exactly
 // that of the cursor.
 func (dl *delivery) makeSnapshot(r *rendezvous) ([]byte, error) {
+	dl.obstacles.capturing.Store(true)
+	defer dl.obstacles.capturing.Store(false)
+	// The nil of a lapsed invitation cannot be taken out of the channel, so the consumer still gets its state back.
+	isWanted := r.invitation == nil || r.invitation.accept(r.state.Index, dl.env.Clock.Now())
 	returned := false
 	defer func() {
 		if !returned { // and nobody consumes any more
@@ -126,12 +132,12 @@ func (dl *delivery) makeSnapshot(r *rendezvous) ([]byte, error) {
 	data, err := dl.callProvider()
 	returned = true
 	if err != nil {
-		snapshots{dl.link}.failMake(r.state, err)
+		snapshots{dl.link}.failMake(r, err)
 		return dl.loadNewest(r)
 	}
 	g := dl.source()
-	if g == nil {
-		return data, nil // the replica was removed meanwhile; the log that this was made of lives on elsewhere
+	if g == nil || !isWanted {
+		return data, nil // if the replica was removed meanwhile, the log that this was made of lives on elsewhere
 	}
 	write := func(to io.Writer) error {
 		_, err := to.Write(data)
@@ -144,7 +150,7 @@ func (dl *delivery) makeSnapshot(r *rendezvous) ([]byte, error) {
 		// Nothing is lost: the log is still there, and the consumer's state is
 		// the one that it has just shown us.
 		dl.report(fmt.Errorf("group %s: store snapshot of commit %d: %w", g.Key(), r.state.Commits, err))
-		dl.obstacles.failedMake.Store(r.state.Index)
+		snapshots{dl.link}.refuseMake(r, err)
 	}
 	return data, nil
 }

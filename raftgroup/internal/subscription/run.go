@@ -28,6 +28,8 @@ type delivery struct {
 	providerAsked  atomic.Bool   // its provider was asked at the start
 	holdsState     atomic.Bool   // and had something
 
+	invitation atomic.Pointer[Invitation] // the last one
+
 	busy     atomic.Bool               // it has delivered changes since the replica last quiesced
 	finished atomic.Bool               // whoever sets it calls supervisor.finish
 	parked   atomic.Pointer[deliverer] // whoever swaps it out continues delivery

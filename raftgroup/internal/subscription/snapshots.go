@@ -91,7 +91,16 @@ func (s snapshots) closeReader(r *snapshot.Reader) {
 }
 
 // failMake reports that the snapshot of a state was not made, so that the leader asks another subscription.
-func (s snapshots) failMake(at *grouplog.State, err error) {
-	s.obstacles.failedMake.Store(at.Index)
-	s.report(fmt.Errorf("structure %s: snapshot of commit %d: %w", s.cfg.Structure, at.Commits, err))
+func (s snapshots) failMake(r *rendezvous, err error) {
+	s.refuseMake(r, err)
+	s.report(fmt.Errorf("structure %s: snapshot of commit %d: %w", s.cfg.Structure, r.state.Commits, err))
+}
+
+// refuseMake tells the step of a failure. That of an invitation must not count as the refusal of a pending request.
+func (s snapshots) refuseMake(r *rendezvous, err error) {
+	if r.invitation != nil {
+		r.invitation.Refuse(s.forStatus(err))
+	} else {
+		s.obstacles.failedMake.Store(r.state.Index)
+	}
 }

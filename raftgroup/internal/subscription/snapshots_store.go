@@ -33,6 +33,10 @@ func (s snapshots) storeSnapshot(g Source, r *rendezvous, write func(io.Writer) 
 	if !errors.Is(err, ErrNoState) {
 		return err
 	}
+	if r.invitation != nil {
+		r.invitation.Refuse(errEmptyResult)
+		return nil
+	}
 	if r.state.Request.Session != r.maker { // a poll, for which the named session stores the file
 		s.evidence.emptyAt.Store(r.state.Index)
 		return nil

@@ -34,6 +34,9 @@ const (
 	MethodLives  uint16 = 18 // which incarnation of a structure lives on a node
 	MethodKey    uint16 = 21 // whether a node's subscribers have a key
 
+	// MethodTakeSnapshot asks a replica to describe its group, or to invite one of its subscribers to produce a snapshot.
+	MethodTakeSnapshot uint16 = 22
+
 	MethodEntries  uint16 = 24 // a replica that cannot read its log asks for committed entries
 	MethodRead     uint16 = 25 // a read barrier asks up to where the log is committed
 	MethodHealth   uint16 = 26 // a node asks a leader whether all voters are there, and how far

@@ -1,0 +1,165 @@
+package takesnapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// fetchPatience replaces patience while a member says that it is about to fetch the snapshot. It outlasts the
+// pauses that a replica makes after a busy holder, or while its log catches up.
+const fetchPatience = 30 * time.Second
+
+var (
+	errUnanswered = errors.New("does not answer")
+	errNotFetched = errors.New("has not fetched it")
+)
+
+// findHeld returns a snapshot that covers the goal and that a member holds, or nil.
+//
+// An announcement is not enough. Its only holder may be gone, and a replica that is made to fetch a lost snapshot
+// proposes an ordinary request, which would outlast this call.
+func (t *taking) findHeld(ctx context.Context, view *grouppb.TakeSnapshotResponse) *grouppb.SnapshotRef {
+	switch {
+	case t.covers(view.Held):
+		return view.Held
+	case !t.covers(view.Announced):
+		return nil
+	}
+	for _, p := range t.probeAll(ctx, slices.DeleteFunc(members(view), t.isAway), nil) {
+		if t.covers(p.held) {
+			return p.held
+		}
+	}
+	return nil
+}
+
+// spread waits for the members that the call has not checked yet. If there are none, the call is done.
+func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse, held *grouppb.SnapshotRef) (done bool, _ error) {
+	all := members(view)
+	waiting := slices.DeleteFunc(slices.Clone(all), t.isChecked)
+	if len(waiting) == 0 {
+		return true, t.explainLacking(all)
+	}
+	received, progressAt := map[id.Node]uint64{}, t.env.Clock.Now()
+	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+		t.enter(fmt.Sprintf("waiting for %d of %d replicas to fetch the snapshot", len(waiting), len(all)))
+		probes := t.probeAll(ctx, waiting, held)
+		if ctx.Err() != nil {
+			return false, fmt.Errorf("nodes %v: %w", waiting, context.Cause(ctx))
+		}
+		// One clock serves all members, because a member receives nothing while its neighbor fetches for their site.
+		now, limit := t.env.Clock.Now(), patience
+		for _, p := range probes {
+			if t.covers(p.held) || p.err == nil && p.fetch.Received != received[p.node] {
+				received[p.node], progressAt = p.fetch.Received, now
+			}
+			if p.fetch.Pending {
+				limit = fetchPatience
+			}
+		}
+		for _, p := range probes {
+			if t.covers(p.held) {
+				t.checked[p.node] = nil
+			} else if t.isAway(p.node) || now.Sub(progressAt) >= limit {
+				t.checked[p.node] = p.cause()
+			}
+		}
+		if waiting = slices.DeleteFunc(waiting, t.isChecked); len(waiting) == 0 {
+			return false, nil
+		}
+		if err := t.env.Sleep(ctx, pause); err != nil {
+			return false, fmt.Errorf("nodes %v: %w", waiting, err)
+		}
+	}
+}
+
+func (t *taking) isChecked(node id.Node) bool {
+	_, checked := t.checked[node]
+	return checked
+}
+
+// explainLacking names every member that lacks the snapshot, or returns nil.
+func (t *taking) explainLacking(members []id.Node) error {
+	var reasons []string
+	for _, node := range members {
+		if cause := t.checked[node]; cause != nil {
+			reasons = append(reasons, fmt.Sprintf("node %s %v", node, cause))
+		}
+	}
+	if len(reasons) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", fault.ErrReplicaAway, strings.Join(reasons, "; "))
+}
+
+// probe is one member's answer.
+type probe struct {
+	node  id.Node
+	held  *grouppb.SnapshotRef
+	fetch grouppb.PrefetchResponse
+	err   error
+}
+
+func (p probe) cause() error {
+	switch {
+	case isUnanswered(p.err):
+		return errUnanswered
+	case p.err != nil:
+		return fmt.Errorf("%w: %w", errNotFetched, p.err)
+	}
+	return errNotFetched
+}
+
+// probeAll asks nodes concurrently which snapshot they hold. Unless fetch is nil, it has those fetch it that lack one.
+func (t *taking) probeAll(ctx context.Context, nodes []id.Node, fetch *grouppb.SnapshotRef) []probe {
+	probes, finished := make([]probe, len(nodes)), make([]chan struct{}, len(nodes))
+	for i, node := range nodes {
+		finished[i] = make(chan struct{})
+		ask := func() {
+			defer close(finished[i])
+			probes[i] = t.probe(ctx, node, fetch)
+		}
+		if !t.env.Spawn(ask) {
+			probes[i] = probe{node: node, err: api.ErrClosed}
+			close(finished[i])
+		}
+	}
+	for _, done := range finished {
+		_ = t.env.Tasks.Await(context.WithoutCancel(ctx), done) // each RPC ends with ctx
+	}
+	for _, p := range probes {
+		t.noteAnswer(p.node, p.err)
+	}
+	return probes
+}
+
+func (t *taking) probe(ctx context.Context, node id.Node, fetch *grouppb.SnapshotRef) probe {
+	s, incarnation := t.Structure[:], t.goal.Group.Incarnation
+	var resp grouppb.EntriesResponse
+	err := t.env.Ask(ctx, node, wire.MethodEntries, &grouppb.EntriesRequest{Structure: s, Birth: incarnation.Birth, Recovery: incarnation.Recovery}, &resp)
+	p := probe{node: node, held: resp.Snapshot, err: err}
+	if err == nil && fetch != nil && !t.covers(p.held) {
+		req := &grouppb.FetchRequest{Structure: s, Birth: incarnation.Birth, Recovery: incarnation.Recovery, Ref: fetch}
+		p.err = t.env.Ask(ctx, node, wire.MethodPrefetch, req, &p.fetch)
+	}
+	return p
+}
+
+// members returns the nodes of a view's members. A malformed ID becomes the zero node, which never answers.
+func members(view *grouppb.TakeSnapshotResponse) []id.Node {
+	nodes := make([]id.Node, len(view.Members))
+	for i, member := range view.Members {
+		nodes[i], _ = id.NodeFromBytes(member)
+	}
+	return nodes
+}

@@ -1,0 +1,216 @@
+// Package takesnapshot is the caller's side of a snapshot on request. It runs on any node, and takes three steps:
+//
+//  1. A replica says how many changes are committed, and who the members and subscribers are (takesnapshot.go).
+//  2. Unless a member holds a snapshot of those changes, the subscribers are invited in turn (invite.go).
+//  3. The caller waits until every member holds it, and has those fetch it that have skipped it (spread.go).
+//
+// An ordinary snapshot request stays in the applied state until somebody serves it, perhaps the program's next version
+// or a stub. An invitation is an entry without effect, which the subscriber's own replica proposes, and which only
+// that subscriber serves while the caller waits. So it needs nothing of the leader, and no feature level.
+// Step 3 uses only RPCs that earlier releases answer.
+package takesnapshot
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+const (
+	// patience is how long a node may fail to answer, and a local subscription may lack its session.
+	patience = 10 * time.Second
+	// The pause between two polls doubles. The longest is well below the lease of an invitation.
+	firstPause, maxPause = 5 * time.Millisecond, 250 * time.Millisecond
+	// maxSearchPause is the longest pause while no replica answers. Each round costs a commit of the catalog.
+	maxSearchPause = 2 * time.Second
+)
+
+// Call has the arguments of raftgroup.Host.TakeSnapshot, which documents them.
+type Call struct {
+	Structure id.Structure
+	Commits   uint64
+	Locate    func(context.Context) ([]id.Node, error)
+	Progress  func(stage string)
+	IsOpening func() bool // a subscription on this node still waits for its session
+}
+
+// Goal says what a call has tried to cover. It is zero if no replica has answered.
+type Goal struct {
+	Group   id.Group
+	Commits uint64
+}
+
+// taking is the state of one call.
+type taking struct {
+	Call
+	env   *hostenv.Env
+	began time.Time
+	stage string
+
+	goal     Goal
+	after    uint64 // an applied index at which the goal's changes are committed
+	disputed uint64 // index of the newest snapshot that digests contradict
+
+	informant    id.Node // has described the group last
+	hints        []id.Node
+	failingSince map[id.Node]time.Time // of the nodes whose last RPC got no answer
+	refusals     []refusal
+	checked      map[id.Node]error // members in step 3; nil: it holds the snapshot
+}
+
+// Take returns when every member holds a snapshot that covers the call's changes.
+func Take(ctx context.Context, env *hostenv.Env, call Call) (Goal, error) {
+	t := &taking{
+		Call: call, env: env, began: env.Clock.Now(), informant: env.Node,
+		failingSince: map[id.Node]time.Time{}, checked: map[id.Node]error{},
+	}
+	t.enter("looking for a replica that reaches a quorum")
+	err := t.run(ctx)
+	if _, isUpgrade := errors.AsType[*api.UpgradeError](err); err == nil || isUpgrade {
+		return t.goal, env.Named(call.Structure, err)
+	}
+	if ctx.Err() != nil {
+		err = fmt.Errorf("%s: %w", t.stage, err)
+	}
+	return t.goal, fmt.Errorf("take a snapshot of structure %s: %w", call.Structure, err)
+}
+
+// run describes the group anew after each step, because members, subscribers and verdicts on digests change meanwhile.
+func (t *taking) run(ctx context.Context) error {
+	for done := false; !done; {
+		wasOpening := t.IsOpening() // first, because a session that opens during describe may be missing from the view
+		view, err := t.describe(ctx)
+		if err != nil || t.goal.Commits == 0 {
+			return err
+		}
+		if held := t.findHeld(ctx, view); held != nil {
+			done, err = t.spread(ctx, view, held)
+		} else {
+			err = t.inviteNext(ctx, view, wasOpening)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *taking) enter(stage string) {
+	if stage != t.stage {
+		t.stage = stage
+		t.Progress(stage)
+	}
+}
+
+// covers reports whether a snapshot, which may be nil, is one that the call needs.
+func (t *taking) covers(ref *grouppb.SnapshotRef) bool {
+	return ref.GetCommits() >= t.goal.Commits && ref.GetIndex() > t.disputed
+}
+
+// describe returns a view of the group that includes everything committed before this method was called.
+func (t *taking) describe(ctx context.Context) (*grouppb.TakeSnapshotResponse, error) {
+	for pause, isFirst := firstPause, true; ; pause, isFirst = min(4*pause, maxSearchPause), false {
+		view, old := t.askReplicas(ctx)
+		switch {
+		case view != nil:
+			return view, t.follow(view)
+		case len(old) > 0 && !isFirst && ctx.Err() == nil: // the first round lacks the catalog's hints
+			return nil, &api.UpgradeError{Structure: t.Structure, Nodes: old}
+		}
+		// Without a quorum no subscriber could have served its invitation.
+		t.refusals = slices.DeleteFunc(t.refusals, func(r refusal) bool { return r.kind == unavailable })
+		if err := t.env.Sleep(ctx, pause); err != nil {
+			return nil, err
+		}
+		hints, err := t.Locate(ctx)
+		if err != nil {
+			return nil, err
+		}
+		t.hints = hints
+	}
+}
+
+// askReplicas returns the first view that a node gives. Otherwise it returns the nodes of older releases, unless
+// a newer node has a replica that may answer later.
+func (t *taking) askReplicas(ctx context.Context) (_ *grouppb.TakeSnapshotResponse, old []string) {
+	others := append([]id.Node{t.env.Node}, t.env.Sources(t.Structure, id.Node{}, t.hints)...)
+	others = slices.DeleteFunc(others, func(node id.Node) bool { return node == t.informant })
+	hasNewer := false
+	for _, node := range append([]id.Node{t.informant}, others...) {
+		view := new(grouppb.TakeSnapshotResponse)
+		err := t.env.Ask(ctx, node, wire.MethodTakeSnapshot, &grouppb.TakeSnapshotRequest{Structure: t.Structure[:]}, view)
+		switch t.noteAnswer(node, err); {
+		case err == nil:
+			t.informant = node
+			return view, nil
+		case isOlderRelease(err):
+			old = append(old, node.String())
+		case errors.Is(err, wire.ErrRefused) || errors.Is(err, api.ErrNotLeader):
+			hasNewer = true
+		}
+	}
+	if hasNewer {
+		return nil, nil
+	}
+	return nil, old
+}
+
+// follow sets the goal by the first view, and checks that later ones are of the same incarnation.
+func (t *taking) follow(view *grouppb.TakeSnapshotResponse) error {
+	group := id.Group{Structure: t.Structure, Incarnation: id.Incarnation{Birth: view.Birth, Recovery: view.Recovery}}
+	switch {
+	case t.goal.Group == id.Group{}:
+		t.goal, t.after = Goal{Group: group, Commits: view.Commits}, view.Index
+		if t.Commits != 0 {
+			t.goal.Commits = min(t.Commits, view.Commits)
+		}
+	case group.Incarnation.Birth != t.goal.Group.Incarnation.Birth:
+		return api.ErrDeleted
+	case group != t.goal.Group:
+		return api.ErrRebuilt
+	}
+	t.noteDispute(view)
+	return nil
+}
+
+func (t *taking) noteDispute(view *grouppb.TakeSnapshotResponse) {
+	if index := view.Announced.GetIndex(); view.Disputed && index > t.disputed {
+		t.disputed = index
+		clear(t.checked)
+	}
+}
+
+// noteAnswer takes the result of an RPC.
+func (t *taking) noteAnswer(node id.Node, err error) {
+	if !isUnanswered(err) {
+		delete(t.failingSince, node)
+	} else if _, known := t.failingSince[node]; !known {
+		t.failingSince[node] = t.env.Clock.Now()
+	}
+}
+
+// isAway reports whether a node's last RPC got no answer, and waiting longer for it is futile.
+func (t *taking) isAway(node id.Node) bool {
+	since, isFailing := t.failingSince[node]
+	_, live := t.env.LiveNode(node)
+	return isFailing && (!live || t.env.Clock.Now().Sub(since) >= patience)
+}
+
+func isUnanswered(err error) bool {
+	_, unanswered := errors.AsType[hostenv.CallError](err)
+	return unanswered
+}
+
+// isOlderRelease reports whether a node lacks MethodTakeSnapshot. A node that has it gives every error one of these kinds.
+func isOlderRelease(err error) bool {
+	hasKind := errors.Is(err, wire.ErrRefused) || errors.Is(err, api.ErrNotLeader) || errors.Is(err, api.ErrUnknownGroup)
+	return err != nil && !isUnanswered(err) && !hasKind
+}
