@@ -115,7 +115,7 @@ func (s Stream[Request]) Open(ctx context.Context, dir string, req Request, rest
 func (s Stream[Request]) Route(f func(ctx context.Context, req Request, rest io.Reader, answer io.Writer) error) Route {
 	return Route{"POST " + string(s), func(w http.ResponseWriter, r *http.Request) {
 		var req Request
-		in, out := json.NewDecoder(io.LimitReader(r.Body, maxStreamRequest)), &watchedWriter{Writer: w}
+		in, out := json.NewDecoder(io.LimitReader(r.Body, maxStreamRequest)), &watchedWriter{ResponseWriter: w}
 		err := http.NewResponseController(w).SetWriteDeadline(time.Time{})
 		if err == nil {
 			err = in.Decode(&req)
@@ -130,11 +130,16 @@ func (s Stream[Request]) Route(f func(ctx context.Context, req Request, rest io.
 }
 
 type watchedWriter struct {
-	io.Writer
+	http.ResponseWriter
 	used bool
 }
 
 func (w *watchedWriter) Write(p []byte) (int, error) {
 	w.used = true
-	return w.Writer.Write(p)
+	return w.ResponseWriter.Write(p)
+}
+
+// Flush implements http.Flusher.
+func (w *watchedWriter) Flush() {
+	_ = http.NewResponseController(w.ResponseWriter).Flush() // the next write fails too
 }

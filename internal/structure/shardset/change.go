@@ -123,3 +123,18 @@ func (c Cluster) AlterShards(ctx context.Context, hint id.Group, name string, al
 	}
 	return c.forShards(ctx, s, func(ctx context.Context, r catalog.Record) error { return alter(ctx, r.Structure) })
 }
+
+// ShardsOf returns the shards of a group if it is a store's map, and otherwise none. It fails if no replica can read
+// the group. name is the structure's name, or empty.
+func (c Cluster) ShardsOf(ctx context.Context, group id.Group, name string) ([]catalog.Record, error) {
+	g, err := c.Scan(ctx, catalog.Record{Structure: group.Structure, Incarnation: group.Incarnation}, DepthMap)
+	if err != nil || g.Kind != KindMap {
+		return nil, err
+	}
+	all, err := c.Catalog.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	names := append(namesOf(all), name)
+	return c.WithPatience(surveyPatience).Shards(ctx, NewStore(g, names), all, names)
+}
