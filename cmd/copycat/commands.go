@@ -73,6 +73,7 @@ func sections() []section {
 			{"create", asTask(createStructure), "create an empty map or queue"},
 			{"drop", asTask(dropStructure), "delete a structure"},
 			{"alter", asTask(alterStructure), "change a structure's voters and placement"},
+			{"snapshot", asDataTask(takeSnapshot), "have every replica of a structure store a snapshot of all changes so far"},
 			{"move-leader", asTask(moveLeader), "transfer a structure's leadership to a node"},
 			{"drain", asTask(drain), "move leaders and voters off a node or a data center"},
 			{"undrain", asTask(undrain), "end a drain"},

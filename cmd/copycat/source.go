@@ -10,10 +10,12 @@ import (
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/election"
 	"github.com/copycat-replication/copycat/structures/eventlog"
+	"github.com/copycat-replication/copycat/structures/group"
 	"github.com/copycat-replication/copycat/structures/kv"
 	"github.com/copycat-replication/copycat/structures/lock"
 	"github.com/copycat-replication/copycat/structures/queue"
 	"github.com/copycat-replication/copycat/structures/sharded"
+	"github.com/copycat-replication/copycat/structures/value"
 )
 
 // The kinds of structures that data commands work on.
@@ -21,7 +23,11 @@ const (
 	kindMap, kindSharded                = "kv", "sharded"
 	kindLock, kindLockSet, kindElection = "lock", "lock set", "election"
 	kindQueue, kindLog                  = "queue", "eventlog"
+	kindValue, kindCounter, kindGroup   = "value", "counter", "group"
 )
+
+// readyMadeKinds are those that openCopy knows.
+var readyMadeKinds = []string{kindMap, kindSharded, kindLock, kindLockSet, kindElection, kindQueue, kindLog, kindValue, kindCounter, kindGroup}
 
 type handle interface{ Close(context.Context) error }
 
@@ -39,6 +45,12 @@ func openCopy(ctx context.Context, node *mirror.Node, kind string) (handle, erro
 		return queue.Open[string](ctx, node, node.Name)
 	case kindLog:
 		return eventlog.Open[string](ctx, node, node.Name)
+	case kindValue:
+		return value.Open[string](ctx, node, node.Name)
+	case kindCounter:
+		return value.OpenCounter(ctx, node, node.Name)
+	case kindGroup:
+		return group.Open[string](ctx, node, node.Name)
 	}
 	return kv.Open[string](ctx, node, node.Name)
 }

@@ -54,6 +54,7 @@ type Owner interface {
 	OnExit(evict func())
 	CheckID(*id.Structure) error
 	Explain(error) error
+	NameOf(ulid string) string
 	StorageHealth() error
 	Structures() *lifecycle.Service
 	Survey() (clusterstatus.Survey, error)
@@ -72,7 +73,7 @@ func Answers(n *Node) nodestatus.Answers {
 		nodestatus.GetCluster.Route(n.cluster), nodestatus.GetNearest.Route(n.nearest), nodestatus.Primary.Route(n.primary),
 		nodestatus.Promote.Route(n.promote), operator.GetLeftovers.Route(bounded(n, n.Purger.List)), operator.PurgeLeftovers.Route(bounded(n, n.Purger.Purge)),
 		operator.PlanSuperseded.Route(bounded(n, n.planSuperseded)), operator.BackupSuperseded.Route(n.backUpSuperseded),
-		nodestatus.ChangeUpgrade.Route(n.changeUpgrade),
+		nodestatus.ChangeUpgrade.Route(n.changeUpgrade), nodestatus.TakeSnapshot.Route(n.takeSnapshot),
 		nodestatus.Profile.Route(bounded(n, profile)).LocalOnly(), // a profile shows the whole host program
 		nodestatus.ResolveStructure.Route(n.resolveStructure), nodestatus.ResolveNode.Route(n.resolveNode),
 		nodestatus.GetHoldings.Route(bounded(n, n.holdings)), nodestatus.GetSurvey.Route(bounded(n, n.surveyHoldings)), nodestatus.Forget.Route(bounded(n, n.forget)),

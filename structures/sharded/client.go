@@ -59,6 +59,16 @@ func (s *Store[T]) openClient(ctx context.Context, node *mirror.Node, name strin
 		c.tasks.Wait()
 	}()
 	m.handle.Offer(s.answer, nil)
+	return c.storeSnapshots()
+}
+
+// storeSnapshots mirrors the shards of which the command is to store a snapshot. After an error the store has stopped.
+func (c *client) storeSnapshots() error {
+	for index, open := range c.open {
+		if c.node.NeedsSnapshot(shardset.ShardName(c.member.prefix(), uint32(index))) && open() == nil {
+			return context.Cause(c.ctx)
+		}
+	}
 	return nil
 }
 

@@ -40,6 +40,8 @@ type Node struct {
 	Create   string           // the kind as which Open creates the structure, which must not exist; empty: it must
 	MayExist bool             // Create accepts a structure that exists
 	Keyring  *copycat.Keyring // for the caller to pass to Open
+	// Snapshots are the Raft groups for which Open stores a snapshot, whether or not one is due.
+	Snapshots []id.Structure
 
 	main   *Subscription // of Name
 	answer inquiry.Answerer
@@ -49,20 +51,21 @@ type Node struct {
 // Open loads the named structure into m. ctx bounds the call, and supplies its values to the Subscription.
 // ring is nil unless the structure is encrypted. It never leaves this process.
 func (n *Node) Open(ctx context.Context, name string, m raftgroup.ReplayMachine, ring *copycat.Keyring) (*Subscription, error) {
-	structure := n.ID
-	if name != n.Name {
-		structure = *copycat.NamedID(name)
-	}
 	s := &Subscription{node: n, machine: m, ring: ring, errs: make(chan error, 1)}
 	err := n.create(ctx, m)
 	if err != nil {
 		return nil, err
 	}
-	if s.at, err = call(ctx, n, nodestatus.Locate, structure); err != nil {
+	if s.at, err = call(ctx, n, nodestatus.Locate, n.idOf(name)); err != nil {
 		return nil, err
 	}
 	if err := s.loadLocked(ctx); err != nil {
 		return nil, err
+	}
+	if n.NeedsSnapshot(name) {
+		if err := s.uploadLocked(ctx, s.writeSnapshot); err != nil {
+			return nil, fmt.Errorf("store a snapshot: %w", err)
+		}
 	}
 	if name == n.Name {
 		n.main = s
@@ -70,6 +73,13 @@ func (n *Node) Open(ctx context.Context, name string, m raftgroup.ReplayMachine,
 	ctx, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	go s.run(ctx)
 	return s, nil
+}
+
+func (n *Node) idOf(name string) id.Structure {
+	if name == n.Name {
+		return n.ID
+	}
+	return *copycat.NamedID(name)
 }
 
 // Location returns that of the structure Name, once it is open.

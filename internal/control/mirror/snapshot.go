@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"crypto/rand"
+	"io"
 	"slices"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
@@ -21,6 +22,18 @@ func (s *Subscription) compact(ctx context.Context) error {
 		return nil
 	}
 	s.wrote = false
+	return s.uploadLocked(ctx, func(to io.Writer) (bool, error) { return s.replay.WriteDueSnapshot(to, rand.Reader) })
+}
+
+// NeedsSnapshot reports whether Open stores a snapshot of the structure with a name.
+func (n *Node) NeedsSnapshot(name string) bool { return slices.Contains(n.Snapshots, n.idOf(name)) }
+
+func (s *Subscription) writeSnapshot(to io.Writer) (bool, error) {
+	return true, s.replay.WriteSnapshot(to, rand.Reader)
+}
+
+// uploadLocked passes a snapshot of the copy to a node with a replica. write reports whether there is one.
+func (s *Subscription) uploadLocked(ctx context.Context, write func(io.Writer) (bool, error)) error {
 	part := nodestatus.SnapshotPart{Location: s.at, Index: s.replay.Position().Index(), Upload: rand.Text()}
 	send := func(data []byte) (err error) {
 		part.Data = data
@@ -28,7 +41,7 @@ func (s *Subscription) compact(ctx context.Context) error {
 		return err
 	}
 	buffer := bufio.NewWriterSize(partWriter(send), partBytes)
-	due, err := s.replay.WriteDueSnapshot(buffer, rand.Reader)
+	due, err := write(buffer)
 	if due && err == nil {
 		err = buffer.Flush()
 	}
