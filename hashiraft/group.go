@@ -42,6 +42,8 @@ type Group struct {
 	sub      *copycat.Subscription
 	machine  *machine
 	campaign *campaign // nil without AsCandidate
+	node     copycat.CopyCat
+	id       copycat.ID
 }
 
 // Option configures [Open].
@@ -114,7 +116,7 @@ func Open(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, fsm raft.FSM,
 		}
 		return nil, fmt.Errorf("structure %s: open: %w", id, err)
 	}
-	g := &Group{sub: sub, machine: m}
+	g := &Group{sub: sub, machine: m, node: cc, id: *id}
 	if o.candidate != nil {
 		g.campaign = &campaign{candidate: *o.candidate, sub: sub, terms: &m.terms, turn: make(chan struct{}, 1)}
 	}
