@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +16,8 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
+	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 )
 
@@ -161,6 +164,9 @@ func resolveDownNode(ctx context.Context, dir, text string) (id.Node, error) {
 	}
 	switch len(down) {
 	case 0:
+		if slices.ContainsFunc(cluster.Nodes, func(n clusterstatus.Node) bool { return n.Name == text }) {
+			return id.Node{}, removal.NoneIsDown(text)
+		}
 		return resolveNode(ctx, dir, text)
 	case 1:
 		return id.ParseNode(down[0])

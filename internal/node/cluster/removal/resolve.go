@@ -87,7 +87,12 @@ func (n namesakes) choose() (target nodestatus.RemovalTarget, _ error) {
 	case hasFormer && !n.isSilent: // a silent node may have failed just now, and be the one that the caller means
 		return nodestatus.RemovalTarget{Node: n.former, IsFormer: true}, nil
 	}
-	return target, fmt.Errorf("%q: %w, and no node of that name is down, so there is nothing to remove; %s", n.name, ErrNodeAlive, awaitDown)
+	return target, NoneIsDown(n.name)
+}
+
+// NoneIsDown is ErrNodeAlive for a name. It does not advise stopping that node, which may be the replacement.
+func NoneIsDown(name string) error {
+	return fmt.Errorf("%q: %w, and no node of that name is down, so there is nothing to remove; %s", name, ErrNodeAlive, awaitDown)
 }
 
 const awaitDown = "if the node has just stopped, try again when copycat status shows it down"
