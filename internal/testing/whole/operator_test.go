@@ -31,6 +31,7 @@ var operations = map[string]operation{
 	"replace":     replace,
 	"backup":      backUpAndRestore,
 	"jobs":        runJob,
+	"snapshot":    takeSnapshot,
 }
 
 // regionOperations need a plan with regions, so newPlan draws none of them.
