@@ -28,7 +28,9 @@ const refusalRetry = 10 * time.Second
 //
 // openURL opens a location that is not a directory. Pass s3.Open, or nil to accept only directories and link no S3 code.
 //
-// Call start once the node runs. Without -archive, or with false, off, no or none, it archives nothing. Otherwise it returns at once, and [Run] works in
+// The values false, off, no and none mean no archive, unless a directory of that name already holds one.
+//
+// Call start once the node runs. Without an archive it does nothing. Otherwise it returns at once, and [Run] works in
 // the background until [copycat.CopyCat.Shutdown], which waits for the last round. A store that refuses the
 // archive does not stop the node: the nodes report [copycat.ConditionArchiveFailed], and it is tried again every 10 s.
 // start fails with [copycat.ErrConfig] if the program has a flag of either name, and with [copycat.ErrClosed] after Shutdown.
@@ -58,10 +60,9 @@ func RegisterFlags(fs *flag.FlagSet, openURL func(string) (Store, error)) (start
 // flagValues is what the flags of RegisterFlags have said.
 type flagValues struct {
 	openURL func(string) (Store, error)
-	located bool   // -archive has a value, which may be invalid
-	store   Store  // nil: no archive
-	offWord string // the value that has switched the archive off, if any
-	doubt   error  // the location is probably a mistake, which only a node with data accepts
+	located bool  // -archive has a value, which may be invalid
+	store   Store // nil: no archive
+	doubt   error // the location is probably a mistake, which only a node with data accepts
 	keep    time.Duration
 }
 
@@ -72,7 +73,7 @@ func (f *flagValues) parseLocation(text string) (err error) {
 		return nil
 	}
 	if usertext.IsOff(text) {
-		f.offWord = text
+		f.continueEarlierArchive(text)
 		return nil
 	}
 	dir, isDir := setting.Directory(text)
@@ -94,6 +95,17 @@ func (f *flagValues) parseLocation(text string) (err error) {
 	return f.doubt
 }
 
+// continueEarlierArchive keeps up an archive that an earlier release has begun in a directory with a name such as "off".
+// Someone may rely on it for restores. A new node accepts it too, because it may have replaced one of the archivers.
+func (f *flagValues) continueEarlierArchive(dir string) {
+	if _, err := os.Stat(filepath.Join(dir, idObject)); err != nil {
+		return
+	}
+	f.store = Dir(dir)
+	f.doubt = fmt.Errorf("-archive %s means no archive, but the directory ./%[1]s holds one, which is continued: "+
+		"write ./%[1]s to keep it, or else restart without -archive and run copycat archive -end", dir)
+}
+
 func (f *flagValues) parseKeep(text string) error {
 	if f.keep, _ = usertext.Span(text); f.keep == 0 {
 		return fmt.Errorf("%s is not a positive duration such as 36h or 30d", usertext.Quote(text))
@@ -107,7 +119,6 @@ func (f *flagValues) parseKeep(text string) error {
 func (f *flagValues) start(cc copycat.CopyCat) error {
 	store := f.store
 	if store == nil {
-		f.warnOfAbandonedArchive(cc)
 		return nil
 	}
 	n, err := node.Of(cc)
@@ -137,20 +148,6 @@ func (f *flagValues) start(cc copycat.CopyCat) error {
 		}
 	}()
 	return nil
-}
-
-// warnOfAbandonedArchive reports an archive that an earlier release has kept in a directory with a name such as "off".
-func (f *flagValues) warnOfAbandonedArchive(cc copycat.CopyCat) {
-	if f.offWord == "" {
-		return
-	}
-	_, missing := os.Stat(filepath.Join(f.offWord, idObject))
-	if n, err := node.Of(cc); err == nil && missing == nil {
-		n.WarnOfConfig(nodeconfig.Warning{
-			Cause:  fault.Config("-archive %s means no archive, but the directory ./%[1]s holds one, which is no longer continued", f.offWord),
-			Remedy: fmt.Sprintf("write ./%s in -archive to continue it, or else delete that directory and run copycat archive -end; then restart the node", f.offWord),
-		})
-	}
 }
 
 // doubtfulStore continues an archive that a release has begun at a doubtful location, and begins none there.

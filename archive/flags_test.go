@@ -177,24 +177,36 @@ func TestRefusalOutlastsAnotherNodesArchiver(t *testing.T) {
 
 func TestWordsThatSwitchTheArchiveOff(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if err := errors.Join(os.Mkdir("none", 0o700), archive.Dir("none").Create(t.Context(), "id", []byte("of an earlier release"))); err != nil {
-		t.Fatal(err)
-	}
 	simulate(t, 1, func(t *testing.T, r *rig) {
-		for _, word := range []string{"false", "Off", "no"} {
+		for _, word := range []string{"false", "Off", "no", "none"} {
 			r.startByFlags("-archive", word, "-archive-keep", "1h")
 		}
 		time.Sleep(5 * second)
 		if got := r.warning(0, copycat.ConditionSuspectConfig); got != "" {
-			t.Errorf("without an earlier archive, the warning is %q", got)
-		}
-		r.startByFlags("-archive", "none")
-		time.Sleep(5 * second)
-		if got := r.warning(0, copycat.ConditionSuspectConfig); !strings.Contains(got, "./none holds one") {
 			t.Errorf("the warning is %q", got)
 		}
-		if files, _ := filepath.Glob("*/[a-z]*"); len(files) != 1 || r.Node(0).Status().Archive != nil {
+		if files, _ := filepath.Glob("*"); len(files) > 0 || r.Node(0).Status().Archive != nil {
 			t.Errorf("the node archives: %v", files)
+		}
+	})
+}
+
+func TestArchiveInADirectoryNamedOffIsContinued(t *testing.T) {
+	t.Chdir(t.TempDir())
+	simulate(t, 1, func(t *testing.T, r *rig) {
+		store := archive.Dir("off")
+		stop := r.archiveOn(0, store, archive.Options{})
+		time.Sleep(3 * second)
+		stop()
+		r.startByFlags("-archive", "off")
+		r.openMap(r.Node(0), "later")
+		time.Sleep(15 * second)
+		if got := r.warning(0, copycat.ConditionSuspectConfig); !strings.Contains(got, "./off holds one") {
+			t.Errorf("the warning is %q", got)
+		}
+		r.Shutdown(0)
+		if info, err := verify(t.Context(), store, archive.Point{}); err != nil || len(info.Structures) != 1 {
+			t.Errorf("the archive has %v: %v", info.Structures, err)
 		}
 	})
 }
