@@ -73,8 +73,8 @@ func (c *Config) CorrectInput() (warnings []Warning) {
 	for _, cause := range c.literals() {
 		warn("write the value that was meant; for the directory, first stop the node and move the data there", cause)
 	}
-	if dir := c.CopyCatDataDir; usertext.IsSwitch(dir) { // no error, because "no" and "on" are also the codes of places
-		warn("write ./"+dir+" if that directory is meant", fmt.Sprintf("CopyCatDataDir %q is taken as the name of a directory: a node always stores its data", dir))
+	if dir := c.CopyCatDataDir; usertext.IsSwitch(dir) { // no condition, because "no" and "on" are also the codes of places
+		c.Logger.Warn("the data directory is taken as a path, because a node always stores its data; write ./ before the name if that is meant", "dir", dir)
 	}
 	if rest, ok := strings.CutPrefix(filepath.ToSlash(c.CopyCatDataDir)+"/", "~/"); ok {
 		home, err := os.UserHomeDir()

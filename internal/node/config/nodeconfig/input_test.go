@@ -2,7 +2,7 @@ package nodeconfig
 
 import (
 	"flag"
-	"slices"
+	"log/slog"
 	"strings"
 	"testing"
 )
@@ -19,10 +19,19 @@ func TestSwitchInPlaceOfAPath(t *testing.T) {
 			t.Errorf("-%s false: %v", name, err)
 		}
 	}
-	isAboutDir := func(w Warning) bool { return strings.Contains(w.Cause.Error(), "CopyCatDataDir") }
-	for dir, warns := range map[string]bool{"off": true, "./off": false} {
-		if c := (&Config{CopyCatDataDir: dir}); slices.ContainsFunc(c.CorrectInput(), isAboutDir) != warns || CheckNewDir(dir) != nil {
-			t.Errorf("the directory %q must be accepted, with a warning: %t", dir, warns)
+}
+
+// A warning of CorrectInput becomes a condition, and would fail copycat status -check on a node that was healthy.
+func TestSwitchInPlaceOfTheDataDirectoryIsOnlyLogged(t *testing.T) {
+	t.Parallel()
+	for dir, isLogged := range map[string]bool{"off": true, "./off": false} {
+		var log strings.Builder
+		c := (&Config{CopyCatDataDir: dir, Logger: slog.New(slog.NewTextHandler(&log, nil))}).WithDefaults()
+		if warnings, err := c.CorrectInput(), CheckNewDir(dir); len(warnings) > 0 || err != nil {
+			t.Errorf("the directory %q causes %v, %v", dir, warnings, err)
+		}
+		if strings.Contains(log.String(), "data directory") != isLogged {
+			t.Errorf("the log for %q is %q", dir, log.String())
 		}
 	}
 }
