@@ -148,7 +148,7 @@ func (r *Routes) Order(m *raftpb.Message, silenceLimit time.Duration, now time.T
 	case !streams:
 		return Order{}, false
 	case learner.match >= m.GetIndex():
-		x.moved = now
+		x.moved, x.fence = now, 0 // no earlier append is in flight: one that was lost must not be waited for
 	case !x.last:
 		x.moved, x.fence = now, m.GetIndex()
 	case now.Sub(x.moved) >= silenceLimit: // what was relayed does not come

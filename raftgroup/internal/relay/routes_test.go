@@ -119,6 +119,18 @@ func TestAppendIsRelayedOnlyWhileBothStream(t *testing.T) {
 	}
 }
 
+// Entries 11 and 12 have gone directly, and were lost with their connection. Raft sends them again.
+func TestRelayDoesNotWaitForLostAppends(t *testing.T) {
+	t.Parallel()
+	r := newLeaderRig()
+	r.send(12)
+	for after := uint64(10); after <= 12; after++ {
+		if x, relayed := r.send(after); !relayed || x.hold > 0 {
+			t.Errorf("the append after entry %d: relayed: %t, with a hold of %d ms", after, relayed, x.hold)
+		}
+	}
+}
+
 // Entries 11 and 12 have gone directly. A relayed append that overtook them would look like a gap.
 func TestRelayHoldsAppendsUntilTheDirectOnesAreAnswered(t *testing.T) {
 	t.Parallel()
