@@ -50,10 +50,13 @@
 // # Broken links
 //
 // When a ping takes half of Config.PingInterval plus two round trips, or a dial fails or takes twice that, the
-// transport races direct handshakes against some through Config.Relays (route.go). If only a relay leads to the
-// peer, all connections to it are dialed through that relay (relay.go), and those on the old route break. Each
-// node decides for the connections that it dials. It returns to the direct link when that has worked for 5 ping
-// intervals, and for up to 60 if it keeps failing. Nothing above the transport knows the route.
+// transport races direct handshakes against some through Config.Relays (search.go). If only a relay leads to the
+// peer, all connections to it are dialed through that relay (relay.go), and those on the old route break. The
+// connections that won the race replace them, without another handshake (blank.go). A rejected
+// certificate or key starts such a search only once in 60 ping intervals (rejection.go).
+//
+// Each node decides for the connections that it dials (route.go). It returns to the direct link when that has
+// worked for 5 ping intervals, and for up to 60 if it keeps failing. Nothing above the transport knows the route.
 //
 // A link may also lose only large packets. When a connection stalls (stalls.go), large probes choose among the
 // direct link, small TCP segments and a relay. If none passes while heartbeats do, messages to the peer are
@@ -80,7 +83,7 @@
 // retries with less. Each connection keeps the key and the certificates that authenticated it, so that
 // ReplaceCredentials can close it when they are revoked (credentials.go). TLS sessions are never resumed.
 //
-// # Wire format, version 1.3
+// # Wire format, version 1.4
 //
 // Numbers are little-endian, uvarint is that of encoding/binary, CRC is
 // CRC-32C. A connection, after TLS if there is TLS, begins with records
@@ -112,6 +115,9 @@
 // A ping with the number 0 says that a connection for messages is a spare. Older listeners answer it like any other.
 //
 // Purpose 8 is for messages, like 1. It is dialed only to a listener whose welcome has version 1.3 or later.
+//
+// If the welcome has version 1.4 or later, the first frame on a connection for a fetch may have type 13. Its body is
+// one byte, the purpose 1, 2 or 4. The connection then goes on as if it had been dialed for that purpose.
 //
 // On the others come frames (frame.go): length of the body 4, version 1, type 1, flags
 // 1, zero 1, CRC of those eight bytes and the body 4, body. Flag 1 says that the

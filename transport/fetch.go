@@ -145,23 +145,32 @@ func (r *fetchReader) Close() error {
 // about to be told that the node is busy. They have no other bound.
 const fetchConns = 8
 
-// serveFetch answers the one request of a connection.
-func (p *peer) serveFetch(c *conn) error {
+// serveBlank waits for the first frame of a connection that was dialed for a fetch. It serves the fetch, or returns
+// the purpose that the dialer has assigned instead.
+func (p *peer) serveBlank(c *conn) (assigned purpose, _ error) {
 	t := p.t
 	if !t.fetchConns.acquire(p.node, 1) {
-		return fmt.Errorf("%w: too many connections for fetches", ErrBusy)
+		return 0, fmt.Errorf("%w: too many connections for fetches", ErrBusy)
 	}
 	defer t.fetchConns.release(p.node, 1)
 	c.readTimeout = t.cfg.HandshakeTimeout + t.cfg.StallTimeout
 	f, err := c.next()
-	if err != nil {
-		return err
+	switch {
+	case err != nil:
+		return 0, err
+	case f.kind == frameAssign:
+		return parseAssign(f.body)
+	case f.kind != frameFetch:
+		return 0, fmt.Errorf("%w: frame of type %d where a fetch is due", ErrMalformed, f.kind)
 	}
-	if f.kind != frameFetch {
-		return fmt.Errorf("%w: frame of type %d where a fetch is due", ErrMalformed, f.kind)
-	}
+	return 0, p.serveFetch(c, f.body)
+}
+
+// serveFetch answers the one request of a connection.
+func (p *peer) serveFetch(c *conn, request []byte) error {
+	t := p.t
 	w := &streamWriter{conn: c, piece: min(t.cfg.PieceBytes, streamFrame), stall: t.cfg.FetchTimeout}
-	if w.answerProbe(f.body) {
+	if w.answerProbe(request) {
 		return w.err
 	}
 	w.compress = t.cfg.Compress != nil && t.cfg.Compress(p.node)
@@ -181,7 +190,7 @@ func (p *peer) serveFetch(c *conn) error {
 		defer cancel()
 		_, _ = c.frames.next() // whatever comes, the other side is through with us
 	})
-	failure := t.cfg.Handler.HandleStream(ctx, p.node, f.body, w)
+	failure := t.cfg.Handler.HandleStream(ctx, p.node, request, w)
 	if w.err == nil {
 		var e *remoteError
 		if failure != nil {

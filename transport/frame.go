@@ -22,6 +22,7 @@ const (
 	frameFetch     byte = 10 // the request of a fetch: see fetch.go
 	frameData      byte = 11 // bytes of a fetched stream
 	frameEnd       byte = 12 // its end: whole, or with an error
+	frameAssign    byte = 13 // the purpose of a blank connection: see blank.go
 )
 
 const (

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -131,8 +132,13 @@ func (o *outbox) write() {
 	s.packer.compress = p.t.cfg.Compress != nil && p.t.cfg.Compress(p.node)
 	var reader sync.WaitGroup
 	reader.Go(s.readPongs) // until the connection is closed, which detach does
+	ctx, cancel := context.WithCancel(p.t.ctx)
+	if wasSpare {
+		reader.Go(func() { p.replaceIfDead(ctx, c) })
+	}
 	o.setSender(s)
 	err = s.run()
+	cancel()
 	p.detach(l)
 	reader.Wait()
 	p.ended(&p.dialBackoff, started, err)

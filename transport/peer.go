@@ -41,6 +41,10 @@ type peer struct {
 	inboundBackoff backoff            // of its dials to us
 	links          map[*link]struct{} // connections that stand
 	handshakes     map[net.Conn]handshake
+	blanks         []blank               // see blank.go
+	lastDialed     map[purpose]time.Time // when a dialed connection was last attached
+	lastInbound    map[purpose]uint64    // the greatest conn.inbound that was attached
+	extraTunnels   int                   // that searches have asked of it as a relay; see maxExtraTunnels
 	route          route
 	revival        revival
 	loss           lossMeter
@@ -64,6 +68,7 @@ type peer struct {
 type link struct {
 	c        *conn
 	made     time.Time
+	late     bool          // it came in before another of the same kind, and was attached after that one
 	replaced bool          // by another of the same kind; under peer.mu
 	done     chan struct{} // closed when nothing of it is handled any more
 }
@@ -76,6 +81,8 @@ func newPeer(t *Transport, node id.Node) *peer {
 		inboundBackoff: backoff{min: t.cfg.BackoffMin, max: t.cfg.BackoffMax},
 		links:          make(map[*link]struct{}),
 		handshakes:     make(map[net.Conn]handshake),
+		lastDialed:     make(map[purpose]time.Time),
+		lastInbound:    make(map[purpose]uint64),
 		vetting:        make(chan struct{}, 1),
 	}
 	p.route.current, p.route.change = context.WithCancel(context.Background())
@@ -259,6 +266,12 @@ func (p *peer) attach(c *conn) *link {
 			olds = append(olds, other)
 		}
 	}
+	if use := c.remote.purpose; c.inbound == 0 {
+		p.lastDialed[use] = l.made
+	} else if !use.singleUse() {
+		l.late = c.inbound < p.lastInbound[use]
+		p.lastInbound[use] = max(p.lastInbound[use], c.inbound)
+	}
 	p.links[l] = struct{}{}
 	rerouted := c.inbound == 0 && (c.via != p.route.via || p.route.suspends(c.remote.purpose))
 	p.mu.Unlock()
@@ -278,6 +291,11 @@ func (p *peer) attach(c *conn) *link {
 // another one has replaced it.
 func (p *peer) detach(l *link) bool {
 	p.t.release(l.c.raw)
+	return p.unlink(l)
+}
+
+// unlink is detach for a connection that stays open.
+func (p *peer) unlink(l *link) bool {
 	p.mu.Lock()
 	delete(p.links, l)
 	p.used.Store(time.Now().UnixNano())

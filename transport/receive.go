@@ -62,24 +62,30 @@ func (t *Transport) serveAccepted(c *conn) error {
 	c.t, c.traffic = t, &p.traffic
 	made := time.Now()
 	l := p.attach(c)
-	if p.outdated(c) {
-		// A newer process came between reportUp and attach: its links are not ours.
+	if l.late || p.outdated(c) {
+		// Its dialer has given it up, or a newer process came between reportUp and attach.
 		p.detach(l)
 		return nil
 	}
+	var assigned purpose
 	switch c.remote.purpose {
 	case purposeMessages, purposeUrgent, purposeBulk:
 		err = p.receiveMessages(c)
 	case purposeCalls, purposeSecuredCalls:
 		err = p.serveCalls(c)
 	case purposeFetch:
-		err = p.serveFetch(c)
+		assigned, err = p.serveBlank(c)
 	case purposeRelay:
 		err = p.serveRelay(c)
 	}
 	if errors.Is(err, ErrMalformed) || errors.Is(err, ErrNewerVersion) {
 		t.warnings.warn("frame "+p.node.String(), "connection closed",
 			"node", p.node, "for", c.remote.purpose, "error", err)
+	}
+	if assigned != 0 {
+		p.unlink(l)
+		c.remote.purpose = assigned
+		return t.serveAccepted(c) // as if it had been dialed for that
 	}
 	if replaced := p.detach(l); replaced || c.remote.purpose.singleUse() {
 		return nil

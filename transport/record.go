@@ -18,7 +18,7 @@ import (
 const (
 	recordMagic  = "CPYC"
 	versionMajor = 1
-	versionMinor = 3
+	versionMinor = 4
 	recordHeader = 10
 	maxRecord    = 1 << 10 // of a body
 )

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -14,8 +13,6 @@ import (
 var direct id.Node
 
 const (
-	// maxRelayProbes is how many relays one search tries.
-	maxRelayProbes = 4
 	// The direct link must work for minHold ping intervals in a row before it is used again. That
 	// doubles, up to maxHold, whenever it fails again within twice maxHold.
 	minHold, maxHold = 5, 60
@@ -74,6 +71,9 @@ func (p *peer) path() (path, context.Context) {
 func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (*conn, error) {
 	for {
 		now, current := p.path()
+		if c := p.assignBlank(now, use); c != nil {
+			return c, nil
+		}
 		attempt, cancel := context.WithCancel(ctx)
 		stop := context.AfterFunc(current, cancel)
 		slow := time.AfterFunc(2*p.patience(), p.suspect)
@@ -147,11 +147,7 @@ func (p *peer) suspect() {
 		p.checkPaths() // a handshake proves nothing on this link
 		return
 	}
-	p.begin(&p.route.searches, p.t.cfg.PingInterval, func() {
-		if via := p.search(); via != from.via {
-			p.switchTo(from, path{via: via})
-		}
-	})
+	p.begin(&p.route.searches, p.t.cfg.PingInterval, func() { p.findRoute(from) })
 }
 
 // begin runs f on a goroutine, unless the task runs or has ended within pause.
@@ -168,80 +164,6 @@ func (p *peer) begin(k *task, pause time.Duration, f func()) {
 			*k = task{next: time.Now().Add(pause)}
 		})
 	}
-}
-
-// search races handshakes through some relays against direct ones. It returns the fastest relay if the
-// direct link is still silent a little later, so a peer that was only paused or restarting keeps its route.
-func (p *peer) search() id.Node {
-	t, began := p.t, time.Now()
-	relays := p.relays()
-	if len(relays) == 0 {
-		return direct
-	}
-	var probes sync.WaitGroup
-	defer probes.Wait()
-	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.DialTimeout+p.patience())
-	defer cancel()
-	linked := make(chan struct{})
-	probes.Go(func() {
-		for !p.answers(ctx, direct) {
-			if !sleep(ctx, t.cfg.PingInterval/10) {
-				return
-			}
-		}
-		close(linked)
-	})
-	results := make(chan id.Node, len(relays)) // direct: that relay failed
-	for _, via := range relays {
-		probes.Go(func() {
-			if p.answers(ctx, via) {
-				results <- via
-			} else {
-				results <- direct
-			}
-		})
-	}
-	via := direct
-	for i := 0; i < len(relays) && via == direct; i++ {
-		select {
-		case <-linked:
-			return direct
-		case via = <-results:
-		}
-	}
-	if via == direct {
-		return direct
-	}
-	select {
-	case <-linked:
-		return direct
-	case <-time.After(max(t.cfg.PingInterval, time.Since(began)) / 4):
-		return via
-	}
-}
-
-// relays returns the first candidates that this node reaches directly, as far as it knows.
-func (p *peer) relays() (some []id.Node) {
-	for _, node := range p.t.cfg.Relays(p.node) {
-		if relay := p.t.findPeer(node); relay != nil {
-			if now, _ := relay.path(); now.via != direct || now.remedy == suspended {
-				continue
-			}
-		}
-		if some = append(some, node); len(some) == maxRelayProbes {
-			break
-		}
-	}
-	return some
-}
-
-// answers reports whether a handshake with the peer succeeds on a route.
-func (p *peer) answers(ctx context.Context, via id.Node) bool {
-	c, err := p.t.connectVia(ctx, p, via, purposeFetch)
-	if err == nil {
-		p.t.release(c.raw)
-	}
-	return err == nil
 }
 
 // switchTo changes the route, unless it is no longer from, and closes the connections on the old one. A

@@ -167,3 +167,24 @@ func (o *outbox) takeSpare() *conn {
 	}
 	return c
 }
+
+// replaceIfDead dials beside a former spare whose first ping is not answered soon. A firewall may have forgotten the
+// connection. If a whole handshake passes before the answer, the new connection replaces the spare. Silence alone
+// closes nothing: after an outage the spare answers first, and delivers what was sent on it meanwhile.
+func (p *peer) replaceIfDead(ctx context.Context, former *conn) {
+	answered := func() bool { return former.live.heardSince(time.Time{}) }
+	if !sleep(ctx, p.t.cfg.PingInterval/4) || answered() {
+		return
+	}
+	began := time.Now()
+	c, err := p.t.connectVia(ctx, p, direct, purposeFetch)
+	if err != nil {
+		return
+	}
+	if answered() {
+		p.t.release(c.raw)
+		return
+	}
+	p.keepBlank(blank{conn: c, dialed: began})
+	closeQuietly(former.raw)
+}

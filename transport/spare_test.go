@@ -3,6 +3,7 @@ package transport
 import (
 	"net"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -151,4 +152,68 @@ func portOf(t testing.TB, tr *Transport) int {
 		t.Fatal(err)
 	}
 	return port
+}
+
+func (m *mesh) expectNoPeerDown() {
+	m.Helper()
+	for n, h := range m.handlers {
+		for len(h.events) > 0 {
+			if e := <-h.events; e.err != nil {
+				m.Errorf("node %d: %v", n, e)
+			}
+		}
+	}
+}
+
+// A firewall has forgotten the spare, and new connections work.
+func TestDeadSpareIsReplaced(t *testing.T) {
+	inMesh(t, 2, nil, func(m *mesh) {
+		m.keepConnected(5 * time.Second)
+		m.mem.Stall()
+		began := time.Now()
+		if err := m.nodes[1].Send(nodeID(2), Message{Group: groupID(1), Payload: []byte("lost"), Urgent: true}); err != nil {
+			m.Fatal(err)
+		}
+		for await(m, m.handlers[1].events, "the report of the loss").err == nil {
+		}
+		if took := time.Since(began); took > 500*time.Millisecond {
+			m.Errorf("the loss was reported after %v", took)
+		}
+		time.Sleep(meshOneWay) // the backoff
+		if took := m.delivery(true); took > meshOneWay {
+			m.Errorf("the next message took %v", took)
+		}
+	})
+}
+
+func TestSpareTakenDuringAnOutageLosesNothing(t *testing.T) {
+	inMesh(t, 2, nil, func(m *mesh) {
+		const outage = 1200 * time.Millisecond
+		m.keepConnected(5 * time.Second)
+		m.mem.Partition("host1", "host2")
+		time.AfterFunc(outage, func() { m.mem.Heal("host1", "host2") })
+		if took := m.delivery(true); took > outage+meshOneWay {
+			m.Errorf("the message took %v", took)
+		}
+		time.Sleep(time.Second)
+		m.expectNoPeerDown()
+		if ends, _ := m.mem.Open(); ends != 2*4 {
+			m.Errorf("%d ends of connections are open, want those of the four spares", ends)
+		}
+	})
+}
+
+func TestSoundSpareCostsNoDial(t *testing.T) {
+	var dials atomic.Int64
+	inMesh(t, 2, func(_ byte, c *Config) {
+		c.Network = redirected{c.Network, func(address string) string { dials.Add(1); return address }}
+	}, func(m *mesh) {
+		m.keepConnected(5 * time.Second)
+		dials.Store(0)
+		m.expectNoHandshake("at first")
+		time.Sleep(2 * time.Second)
+		if n := dials.Load(); n != 0 {
+			m.Errorf("%d dials", n)
+		}
+	})
 }

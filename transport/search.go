@@ -1,0 +1,169 @@
+package transport
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+const (
+	// maxRelayProbes is how many relays one search tries.
+	maxRelayProbes = 4
+	// maxExtraTunnels bounds the tunnels that all searches of a node open at one relay, beyond the first of each.
+	maxExtraTunnels = 4
+)
+
+// search is a race of handshakes through some relays against direct ones.
+type search struct {
+	peer  *peer
+	began time.Time
+
+	linked   chan struct{} // closed when a direct handshake has succeeded
+	results  chan id.Node  // the relay of each dial that has ended; direct: the dial has failed
+	attempts int           // the number of dials through relays
+	dials    sync.WaitGroup
+
+	mu    sync.Mutex
+	conns []*conn // blank, through any relay
+}
+
+// findRoute searches, and moves to the route that wins. The connections through a winning relay are kept, to replace
+// those that the move breaks.
+func (p *peer) findRoute(from path) {
+	s := &search{peer: p, began: time.Now(), linked: make(chan struct{})}
+	to := path{via: s.run()}
+	moves := to.via != from.via
+	for _, c := range s.conns {
+		if moves && c.via == to.via {
+			p.keepBlank(blank{conn: c, on: to, dialed: s.began})
+		} else {
+			p.t.release(c.raw)
+		}
+	}
+	if moves {
+		p.switchTo(from, to)
+	}
+}
+
+// run returns the winner, when all dials have ended.
+func (s *search) run() id.Node {
+	p, t := s.peer, s.peer.t
+	relays := p.relays()
+	if len(relays) == 0 {
+		return direct
+	}
+	defer s.dials.Wait()
+	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.DialTimeout+p.patience())
+	defer cancel()
+	s.dials.Go(func() { s.dialDirectly(ctx) })
+	wanted := max(p.countReplaceable(), 1)
+	s.results = make(chan id.Node, wanted*len(relays))
+	for _, via := range relays {
+		s.dialThrough(ctx, via)
+		extra, release := t.reserveTunnels(via, wanted-1)
+		defer release()
+		for range extra {
+			s.dialThrough(ctx, via)
+		}
+	}
+	return s.awaitWinner()
+}
+
+// reserveTunnels grants as many of the wanted extra tunnels as maxExtraTunnels allows, until release is called.
+func (t *Transport) reserveTunnels(via id.Node, wanted int) (granted int, release func()) {
+	relay, err := t.locate(via)
+	if err != nil {
+		return 0, func() {}
+	}
+	relay.mu.Lock()
+	defer relay.mu.Unlock()
+	granted = min(wanted, maxExtraTunnels-relay.extraTunnels)
+	relay.extraTunnels += granted
+	return granted, func() {
+		relay.mu.Lock()
+		defer relay.mu.Unlock()
+		relay.extraTunnels -= granted
+	}
+}
+
+// dialDirectly repeats direct handshakes until one succeeds.
+func (s *search) dialDirectly(ctx context.Context) {
+	t := s.peer.t
+	for {
+		if c, err := t.connectVia(ctx, s.peer, direct, purposeFetch); err == nil {
+			t.release(c.raw)
+			close(s.linked)
+			return
+		}
+		if !sleep(ctx, t.cfg.PingInterval/10) {
+			return
+		}
+	}
+}
+
+// dialThrough starts one dial through a relay.
+func (s *search) dialThrough(ctx context.Context, via id.Node) {
+	s.attempts++
+	s.dials.Go(func() {
+		c, err := s.peer.t.connectVia(ctx, s.peer, via, purposeFetch)
+		if err != nil {
+			s.results <- direct
+			return
+		}
+		s.mu.Lock()
+		s.conns = append(s.conns, c)
+		s.mu.Unlock()
+		s.results <- via
+	})
+}
+
+// awaitWinner returns the fastest relay if the direct link is still silent a little later, so a peer that was only
+// paused or restarting keeps its route.
+func (s *search) awaitWinner() id.Node {
+	via := direct
+	for i := 0; i < s.attempts && via == direct; i++ {
+		select {
+		case <-s.linked:
+			return direct
+		case via = <-s.results:
+		}
+	}
+	if via == direct {
+		return direct
+	}
+	select {
+	case <-s.linked:
+		return direct
+	case <-time.After(max(s.peer.t.cfg.PingInterval, time.Since(s.began)) / 4):
+		return via
+	}
+}
+
+// countReplaceable counts the dialed connections that a change of route would break, and blank ones could replace.
+func (p *peer) countReplaceable() (n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for l := range p.links {
+		if c := l.c; c.inbound == 0 && c.remote.purpose.assignable() && c.remote.minor >= assignSince {
+			n++
+		}
+	}
+	return n
+}
+
+// relays returns the first candidates that this node reaches directly, as far as it knows.
+func (p *peer) relays() (some []id.Node) {
+	for _, node := range p.t.cfg.Relays(p.node) {
+		if relay := p.t.findPeer(node); relay != nil {
+			if now, _ := relay.path(); now.via != direct || now.remedy == suspended {
+				continue
+			}
+		}
+		if some = append(some, node); len(some) == maxRelayProbes {
+			break
+		}
+	}
+	return some
+}
