@@ -261,7 +261,7 @@ func (c *child) start(q startRequest) (any, error) {
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	node, err := copycat.NewCopyCat(&copycat.Config{
+	node, err := newNode(q.Credentials, &copycat.Config{
 		Hostname: q.Hostname, BindAddress: q.BindAddress, CopyCatPort: q.CopyCatPort, GossipPort: q.GossipPort,
 		CopyCatDataDir: q.DataDir, PeersToContact: q.Peers, DataCenter: q.DataCenter, JoinTimeout: join, ReplaceAfter: replaceAfter,
 		SnapshotEntries: q.SnapshotEntries, Profile: copycat.Local, NonVoting: q.NonVoting,

@@ -48,6 +48,8 @@ type Node struct {
 	Env    []string
 	// NonVoting is Config.NonVoting of its next processes, from release 0.7 on.
 	NonVoting bool
+	// Credentials are the key and certificate files of its next processes, from release 0.11 on.
+	Credentials credentialFiles
 	// JoinTimeout is Config.JoinTimeout of its next processes. Default one minute.
 	JoinTimeout time.Duration
 	ID          string // NodeID of the last process that started
@@ -221,7 +223,7 @@ func (n *Node) TryStart() error {
 	n.process = p
 	q := startRequest{
 		Hostname: n.front.ip, BindAddress: n.back.ip, CopyCatPort: int(n.front.copycat), GossipPort: int(n.front.gossip),
-		DataDir: n.Dir, DataCenter: n.DataCenter, NonVoting: n.NonVoting,
+		DataDir: n.Dir, DataCenter: n.DataCenter, NonVoting: n.NonVoting, Credentials: n.Credentials,
 		JoinTimeout: cmp.Or(n.JoinTimeout, time.Minute).String(), SnapshotEntries: r.opt.SnapshotEntries,
 		ReplaceAfter: r.opt.ReplaceAfter, History: r.historyFile(n.Number, p.number), Stalls: r.stallsFile(n.Number, p.number), Node: n.Number, Process: p.number,
 	}

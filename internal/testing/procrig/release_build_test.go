@@ -54,6 +54,13 @@ func releaseVariants() map[string]*variant {
 				{File: "internal/testing/procrig/child.go", Old: "Profile: copycat.Local,", New: "Profile: copycat.Local, NonVoting: q.NonVoting,"},
 			},
 		},
+		"0.11": {
+			added: []string{"child_credentials.go"},
+			edits: []overlay.Edit{
+				{File: "internal/testing/procrig/wire.go", Old: "type startRequest struct {", New: "type startRequest struct {\nCredentials credentialFiles"},
+				{File: "internal/testing/procrig/child.go", Old: "copycat.NewCopyCat(&copycat.Config{", New: "newNode(q.Credentials, &copycat.Config{"},
+			},
+		},
 	}
 	for _, r := range released.All {
 		v := cmp.Or(all[r.Number], new(variant))

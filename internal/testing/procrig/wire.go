@@ -30,7 +30,8 @@ type startRequest struct {
 	DataDir         string
 	Peers           []string
 	DataCenter      string
-	NonVoting       bool `json:",omitempty"` // releases before 0.7 lack it
+	NonVoting       bool            `json:",omitempty"` // releases before 0.7 lack it
+	Credentials     credentialFiles `json:",omitzero"`  // releases before 0.11 lack it
 	JoinTimeout     string
 	ReplaceAfter    string // empty: the default
 	SnapshotEntries uint64

@@ -1,0 +1,116 @@
+//go:build system
+
+package procrig
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/node/creds/pki"
+	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/netproxy"
+)
+
+// TestReleaseRelays cuts links beside the last release whose connections get no purpose after the handshake. Each
+// mix of the two builds is at the ends of a cut link and its relay. The nodes use TLS and a cluster key, and the CA is
+// rolled during each cut: the search runs while the certificates change, and the relayed connections are revoked.
+func TestReleaseRelays(t *testing.T) {
+	long.Only(t)
+	old := releaseBinary(t, releases["0.11"])
+	for name, binaries := range map[string][3]string{
+		"old relay":             {"", "", old},
+		"old end":               {"", old, ""},
+		"old leader":            {old, "", ""},
+		"old end and relay":     {"", old, old},
+		"old leader and relay":  {old, "", old},
+		"old ends":              {old, old, ""},
+		"this build everywhere": {},
+	} {
+		t.Run(name, func(t *testing.T) { relayWhileTheCARolls(t, binaries) })
+	}
+}
+
+// relayWhileTheCARolls takes the binaries of the leader, of the other end, and of the relay.
+func relayWhileTheCARolls(t *testing.T, binaries [3]string) {
+	certs := t.TempDir()
+	r, s, subs := begin(t, Options{}, func(r *Rig) {
+		secure(t, r, certs)
+		for i, n := range r.Nodes {
+			n.Binary = binaries[i]
+		}
+	})
+	a, b := r.Nodes[0], r.Nodes[1]
+	lead(r, s, a, b)
+	separateSites(r, 10*time.Millisecond)
+	r.Wait(2*time.Minute, "direct links", func() (bool, string) { return !isRelaying(a) && !isRelaying(b), "a relay is in use" })
+
+	roll := func(step func() error) {
+		t.Helper()
+		const reloaded = "key and certificate files reloaded"
+		before := make(map[*Node]int)
+		for _, n := range r.Nodes {
+			before[n] = strings.Count(n.Log(), reloaded)
+		}
+		if err := step(); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range r.Nodes {
+			r.Wait(time.Minute, "a reload", func() (bool, string) {
+				return strings.Count(n.Log(), reloaded) > before[n], fmt.Sprint("node ", n.Number)
+			})
+		}
+	}
+	roll(func() error { _, err := pki.AddAuthority(certs, time.Now()); return err })
+
+	healed := r.Fault("the link between nodes 1 and 2 is cut")
+	r.Net.Cut(netproxy.Node(a.Number), netproxy.Node(b.Number))
+	r.Net.Cut(netproxy.Node(b.Number), netproxy.Node(a.Number))
+	roll(func() error { _, _, err := pki.Renew(certs, nil, time.Now(), time.Now().AddDate(1, 0, 0)); return err })
+	r.More(50, subs...)
+	roll(func() error { return pki.DropAuthorities(certs) })
+	r.More(50, subs...)
+	for _, n := range []*Node{a, b} {
+		if !isRelaying(n) {
+			t.Errorf("node %d uses no relay", n.Number)
+		}
+	}
+	r.Net.Heal()
+	healed()
+	for _, n := range r.Nodes {
+		if strings.Contains(n.Log(), "malformed") {
+			t.Errorf("node %d got bytes that it does not know", n.Number)
+		}
+	}
+	finish(t, r)
+}
+
+// isRelaying reports whether a node's last change of route was to a relay.
+func isRelaying(n *Node) bool {
+	log := n.Log()
+	return strings.LastIndex(log, "connecting through another node") > strings.LastIndex(log, "dialed directly again")
+}
+
+// secure gives all nodes a cluster key, and certificates from a new CA in dir.
+func secure(t *testing.T, r *Rig, dir string) {
+	key, keyFile := make([]byte, 32), filepath.Join(t.TempDir(), "key")
+	_, err := rand.Read(key)
+	err = errors.Join(err, os.WriteFile(keyFile, []byte(hex.EncodeToString(key)), 0o600))
+	var nodes []pki.Node
+	for _, n := range r.Nodes {
+		name := fmt.Sprint("node", n.Number)
+		nodes = append(nodes, pki.Node{Name: name, Hosts: []string{n.front.ip}})
+		n.Credentials = copycat.CredentialFiles{ClusterKey: keyFile, TLSDir: filepath.Join(dir, name)}
+	}
+	_, issueErr := pki.Issue(dir, nodes, time.Now(), time.Now().AddDate(1, 0, 0))
+	if err := errors.Join(err, issueErr); err != nil {
+		t.Fatal(err)
+	}
+}
