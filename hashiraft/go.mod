@@ -3,7 +3,7 @@ module github.com/copycat-replication/copycat/hashiraft
 go 1.26.0
 
 require (
-	github.com/copycat-replication/copycat v0.0.0-20270103080639-e3e23dd46cfc
+	github.com/copycat-replication/copycat v0.0.0-20270103124619-c1c3a4c1929b
 	github.com/hashicorp/raft v1.7.3
 )
 
