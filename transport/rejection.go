@@ -9,10 +9,14 @@ import (
 
 // A handshake that fails over credentials mostly fails on every route, and again at each dial. But the side that
 // rejects may be a firewall that inspects TLS, and a relay leads around that. So a rejection starts a search for a
-// relay, but rarely.
+// relay. If every dial through a relay is rejected too, the next such search has to wait. A search that fails for
+// another reason, such as a relay that is down, says nothing about the credentials.
 
-// rejectionPause is the number of ping intervals between two such searches.
+// rejectionPause is the number of ping intervals of that wait.
 const rejectionPause = 60
+
+// errRelayRejection is the failure of a dial whose handshake with the relay itself was a rejection.
+var errRelayRejection = errors.New("rejected handshake with relay")
 
 // tlsError is the failure of the TLS handshake of a dialed connection.
 type tlsError struct{ cause error }
@@ -35,18 +39,22 @@ func isRejection(err error) bool {
 	return inTLS && !linkFailed
 }
 
-// onRejection suspects the route, unless an earlier rejection has lately done so in vain. It does not block.
+// onRejection suspects the route, unless a search has lately been rejected on every route. It does not block.
 func (p *peer) onRejection() {
 	if p.t.cfg.Relays == nil || len(p.relays()) == 0 {
 		return
 	}
 	p.mu.Lock()
 	due := time.Since(p.route.rejectedAt) >= rejectionPause*p.t.cfg.PingInterval
-	if due {
-		p.route.rejectedAt = time.Now()
-	}
 	p.mu.Unlock()
 	if due {
 		p.suspect()
 	}
+}
+
+// onSearchRejected records that every dial of a search through a relay was rejected.
+func (p *peer) onSearchRejected() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.route.rejectedAt = time.Now()
 }

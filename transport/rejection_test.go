@@ -71,9 +71,9 @@ func TestRejectedNodeIsRarelySearchedFor(t *testing.T) {
 	}
 }
 
-// Node 4 is a firewall that answers node 1 in the place of node 2, with a certificate of its own.
-func TestRelayLeadsAroundAFirewallThatInspectsTLS(t *testing.T) {
-	inMesh(t, 4, func(n byte, c *Config) {
+// inspectTLS makes node 4 a firewall that answers node 1 in the place of node 2, with a certificate of its own.
+func inspectTLS(t *testing.T) func(byte, *Config) {
+	return func(n byte, c *Config) {
 		switch resolve := c.Resolve; n {
 		case 1:
 			c.Network = redirected{c.Network, func(address string) string {
@@ -85,11 +85,31 @@ func TestRelayLeadsAroundAFirewallThatInspectsTLS(t *testing.T) {
 		case 4:
 			c.TLS = testTLS(t)
 		}
-	}, func(m *mesh) {
+	}
+}
+
+func TestRelayLeadsAroundAFirewallThatInspectsTLS(t *testing.T) {
+	inMesh(t, 4, inspectTLS(t), func(m *mesh) {
 		m.talk(3 * time.Second)
 		m.wantRoute(3)
 		if err := m.call(time.Second); err != nil {
 			m.Error(err)
 		}
 	})
+}
+
+// The first search fails because a host is off. That does not show that the rejection holds on every route.
+func TestSearchAroundAFirewallIsRepeatedAfterAnOutage(t *testing.T) {
+	for name, host := range map[string]string{"the peer": "host2", "the relay": "host3"} {
+		t.Run(name, func(t *testing.T) {
+			inMesh(t, 4, inspectTLS(t), func(m *mesh) {
+				m.mem.SetPower(host, false)
+				m.talk(7 * time.Second)
+				m.wantRoute(0)
+				m.mem.SetPower(host, true)
+				m.talk(5 * time.Second)
+				m.wantRoute(3)
+			})
+		})
+	}
 }

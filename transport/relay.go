@@ -35,8 +35,11 @@ func (t *Transport) connectThrough(ctx context.Context, me *identity, via, to id
 		return nil, fmt.Errorf("%w: %s", ErrUnknownNode, to)
 	}
 	raw, err := t.openTunnel(ctx, via, to)
+	// Not wrapped: ErrRefused or a refusal would be taken for the destination's.
+	if isRejection(err) {
+		return nil, fmt.Errorf("%w %s: %s", errRelayRejection, via, err.Error())
+	}
 	if err != nil {
-		// Not wrapped: ErrRefused or a refusal would be taken for the destination's.
 		return nil, fmt.Errorf("relay %s: %s", via, err.Error())
 	}
 	c, err := t.shakeHands(ctx, me, raw, address, to, use)

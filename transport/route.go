@@ -37,7 +37,7 @@ type route struct {
 
 	hold       time.Duration // see minHold
 	returned   time.Time     // to the direct link
-	rejectedAt time.Time     // when a rejection last started a search from this path
+	rejectedAt time.Time     // when a search from this path was last rejected through every relay
 }
 
 // task runs one at a time, with pauses.

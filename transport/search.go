@@ -2,7 +2,9 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -23,6 +25,7 @@ type search struct {
 	linked   chan struct{} // closed when a direct handshake has succeeded
 	results  chan id.Node  // the relay of each dial that has ended; direct: the dial has failed
 	attempts int           // the number of dials through relays
+	rejected atomic.Int64  // how many of them ended in a rejection, by the relay or the peer
 	dials    sync.WaitGroup
 
 	mu    sync.Mutex
@@ -34,6 +37,9 @@ type search struct {
 func (p *peer) findRoute(from path) {
 	s := &search{peer: p, began: time.Now(), linked: make(chan struct{})}
 	to := path{via: s.run()}
+	if s.attempts > 0 && int(s.rejected.Load()) == s.attempts {
+		p.onSearchRejected()
+	}
 	moves := to.via != from.via
 	for _, c := range s.conns {
 		if moves && c.via == to.via {
@@ -109,6 +115,9 @@ func (s *search) dialThrough(ctx context.Context, via id.Node) {
 	s.dials.Go(func() {
 		c, err := s.peer.t.connectVia(ctx, s.peer, via, purposeFetch)
 		if err != nil {
+			if isRejection(err) || errors.Is(err, errRelayRejection) {
+				s.rejected.Add(1)
+			}
 			s.results <- direct
 			return
 		}
