@@ -50,10 +50,7 @@ func parseOptions(flags *flag.FlagSet, args []string) (*options, error) {
 	count(&o.shards, "shards", sharded.MaxShards, "`number` of shards of a new store (default 16)")
 	count(&o.limits.KeyChars, "max-key-chars", structures.MaxKeyBytes/utf8.UTFMax, "longest key in `characters` (default 128)")
 	flags.Func("max-value-bytes", "`size` of the largest value, such as 64KiB (default 16384)", func(text string) (err error) {
-		if size, err := humanize.ParseBytes(text); err == nil && !strings.Contains(text, ",") { // it would read 1,5KB as 15KB
-			text = strconv.FormatUint(size, 10)
-		}
-		o.limits.ValueBytes, err = cli.Number("it", text, 1, structures.MaxValueBytes)
+		o.limits.ValueBytes, err = parseValueLimit(text)
 		return err
 	})
 	flags.DurationVar(&o.limits.Timeout, "timeout", 5*time.Second, "`time` after which a request gets 503")
@@ -86,6 +83,16 @@ func parseOptions(flags *flag.FlagSet, args []string) (*options, error) {
 		o.shards = defaultShards
 	}
 	return o, nil
+}
+
+// parseValueLimit reads a number of bytes with an optional unit.
+func parseValueLimit(text string) (int, error) {
+	// humanize would read 1.000 as one byte, and 1,5KB as 15KB.
+	hasUnit := strings.ContainsFunc(text, unicode.IsLetter)
+	if size, err := humanize.ParseBytes(text); err == nil && hasUnit && !strings.Contains(text, ",") {
+		text = strconv.FormatUint(size, 10)
+	}
+	return cli.Number("it", text, 1, structures.MaxValueBytes)
 }
 
 func (o *options) listen() (listener net.Listener, url string, err error) {
