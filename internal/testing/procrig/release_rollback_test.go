@@ -14,6 +14,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	upgrades "github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
@@ -181,8 +182,11 @@ func (u *upgrade) finalize(n *Node) {
 	}
 }
 
+// expectRollbackLevel takes the level of the release that founded the cluster. Nothing here uses a level above
+// the last one with an automatic raise, so no rollback needs one.
 func (u *upgrade) expectRollbackLevel(n *Node, level uint32) {
 	u.t.Helper()
+	level = min(level, upgrades.LastGated)
 	if got := u.survey(n).Upgrade; got.RollbackLevel != level || got.FinalLevel != level {
 		u.t.Fatalf("%+v, want a rollback to level %d", got, level)
 	}
