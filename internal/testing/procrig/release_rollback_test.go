@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
-	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	upgrades "github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
+	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
