@@ -159,6 +159,10 @@ func TestDisputedSnapshotCoversNothing(t *testing.T) {
 		c.expect(c.takeSnapshot(c.ctx(), odd), nil)
 		close(gate)
 		c.expect(c.awaitDivergence(wrong, odd), ErrDiverged)
+		c.closeRounds()
+
+		c.Nodes[odd].Crash(1)
+		c.Nodes[odd].Start()
 		c.expect(c.takeSnapshot(c.ctx(), odd), ErrNoSnapshot)
 	})
 }
@@ -187,4 +191,44 @@ func TestDurableResumesAfterTakeSnapshot(t *testing.T) {
 			t.Errorf("the durable copy was restored %d times", durable.restores)
 		}
 	})
+}
+
+// closeRounds makes calls that all copies refuse, until the digests of the first invitation are no longer kept.
+func (c virtualCluster) closeRounds() {
+	c.T.Helper()
+	for range 3 {
+		c.expect(c.takeSnapshot(c.ctx(), 0), ErrNoSnapshot)
+	}
+}
+
+// slowDigestList takes 20 s to write a snapshot.
+type slowDigestList struct{ digestList }
+
+func (l *slowDigestList) Capture() (func(io.Writer) error, error) {
+	write, err := l.digestList.Capture()
+	if len(l.all()) == 0 { // the base
+		return write, err
+	}
+	return func(w io.Writer) error {
+		time.Sleep(20 * time.Second)
+		return write(w)
+	}, err
+}
+
+func TestSlowSnapshotOfAnOutvotedCopyIsDiscarded(t *testing.T) {
+	for _, leaves := range []bool{false, true} {
+		inVirtualCluster(t, neverDue, func(t *testing.T, c virtualCluster) {
+			wrong := &slowDigestList{}
+			sub := c.subscribe(0, wrong)
+			wrong.add(Commit{}, "wrong")
+			c.subscribe(1, &failingDigestList{})
+			c.subscribe(2, &failingDigestList{})
+			c.propose(sub, "a")
+			if c.closeRounds(); leaves {
+				c.expect(sub.Unsubscribe(c.ctx()), nil)
+			}
+			time.Sleep(30 * time.Second)
+			c.expectFresh(t, 1, "a")
+		})
+	}
 }

@@ -28,6 +28,7 @@ type Voter struct {
 	givenUp   uint64               // digests up to this index are not proposed: the group has older nodes
 	outvoted  bool                 // outlives the session
 	tied      bool                 // likewise
+	accusedAt uint64               // index of the newest round in which the copy was outvoted or tied
 	reported  *api.DivergenceError // nil: all copies agree
 }
 
@@ -70,9 +71,13 @@ func (v *Voter) GiveUp(index uint64) { v.givenUp = index }
 // IsOutvoted reports whether the last verdict went against the subscription's copy.
 func (v *Voter) IsOutvoted() bool { return v.outvoted }
 
+// WasAccusedSince reports whether the subscription's copy has disagreed with others at an index, or later.
+func (v *Voter) WasAccusedSince(index uint64) bool { return v.accusedAt >= index }
+
 // Follow takes the verdicts on a session's copy. It returns an error for the subscription if the suspects have changed.
 func (v *Voter) Follow(session uint64, st *grouplog.State) *api.DivergenceError {
 	suspect, own := st.Digests.Suspects()[session]
+	v.accusedAt = max(v.accusedAt, suspect.Index)
 	if own || st.Digests.Agrees(session) {
 		v.outvoted, v.tied = suspect.Outvoted, own && !suspect.Outvoted
 	}

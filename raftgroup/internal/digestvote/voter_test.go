@@ -103,3 +103,17 @@ func TestSnapshotWaitsForDigests(t *testing.T) {
 		}
 	}
 }
+
+func TestAccusationOutlastsItsVerdict(t *testing.T) {
+	t.Parallel()
+	var v Voter
+	if err := v.Follow(1, votingState("aba")); err == nil || v.WasAccusedSince(10) {
+		t.Fatalf("a copy of the majority is accused, or is told nothing: %v", err)
+	}
+	if v.Follow(2, votingState("aba")) == nil || v.Follow(2, votingState("")) != nil {
+		t.Fatal("the verdict has not come and gone")
+	}
+	if !v.WasAccusedSince(10) || v.WasAccusedSince(11) {
+		t.Errorf("accused at %d, want 10", v.accusedAt)
+	}
+}

@@ -32,6 +32,7 @@ type Replay struct {
 	machine Machine
 	cursor  grouplog.Cursor
 	ring    *api.Keyring
+	dispute grouplog.Dispute
 }
 
 // NewReplay reads an export into m. It holds the export's log in memory until the snapshot has arrived.
@@ -98,6 +99,7 @@ func (r *Replay) Apply(entry []byte) (results []any, _ error) {
 	}
 	d, err := r.cursor.Apply(e)
 	at, m := r.cursor.State, r.machine
+	r.dispute.Follow(at)
 	switch _, isKeyError := errors.AsType[*api.KeyError](err); {
 	case isKeyError:
 		return nil, err
@@ -135,7 +137,7 @@ const reclaimBytes = 1 << 20
 // disputed snapshot must not replace it.
 func (r *Replay) needsSnapshot() bool {
 	s := r.State()
-	if s.IsSnapshotDisputed() || slices.ContainsFunc(s.Sessions.Sorted(), func(s *grouplog.Session) bool { return !s.IsProxy() }) {
+	if r.dispute.Holds(s) || slices.ContainsFunc(s.Sessions.Sorted(), func(s *grouplog.Session) bool { return !s.IsProxy() }) {
 		return false
 	}
 	size := int64(-1)
@@ -159,7 +161,7 @@ func (r *Replay) WriteDueSnapshot(to io.Writer, random crypt.Random) (bool, erro
 // WriteSnapshot implements raftgroup.Replay.WriteSnapshot.
 func (r *Replay) WriteSnapshot(to io.Writer, random crypt.Random) error {
 	s := r.State()
-	if s.IsSnapshotDisputed() {
+	if r.dispute.Holds(s) {
 		return fmt.Errorf("%w: the last snapshot may be wrong, so only a subscriber can replace it", api.ErrDiverged)
 	}
 	write, err := r.machine.Capture()

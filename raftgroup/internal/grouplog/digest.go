@@ -31,6 +31,29 @@ func (s *State) IsSnapshotDisputed() bool {
 	return s.Digests.Rejects(s.Announced.Ref.Maker, s.Announced.Ref.Index)
 }
 
+// Dispute remembers that the adopted snapshot is disputed. The applied state forgets that when the snapshot's round of
+// digests closes, and each request or invitation opens another round. The zero value has seen no dispute.
+//
+// The votes follow the snapshot in the log, so whoever applies the log from that snapshot on finds the dispute again.
+type Dispute struct {
+	index uint64 // of the disputed snapshot
+}
+
+// Follow must be called after each applied digest.
+func (d *Dispute) Follow(s *State) {
+	switch ref := s.Announced.Ref; {
+	case s.IsSnapshotDisputed():
+		d.index = ref.Index
+	case d.index != 0 && s.Digests.HasVoted(ref.Maker, ref.Index): // further votes have confirmed it
+		d.index = 0
+	}
+}
+
+// Holds is State.IsSnapshotDisputed, also after the round has closed.
+func (d *Dispute) Holds(s *State) bool {
+	return s.IsSnapshotDisputed() || d.index != 0 && d.index == s.Announced.Ref.Index
+}
+
 // NeedsWitness reports whether a session's copy is tied, and trusted only if another copy confirms it. A copy
 // rebuilt from a disputed snapshot proves nothing, so in that case the last tied copy that remains is trusted.
 func (s *State) NeedsWitness(session uint64) bool {

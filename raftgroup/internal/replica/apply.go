@@ -89,6 +89,8 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		if o.OK {
 			g.onAnnounced(o)
 		}
+	case grouplog.KindDigest:
+		g.store.dispute.Follow(g.state)
 	case grouplog.KindReplicaIntent, grouplog.KindIntentAbandon:
 		g.records.resolveRecord(o)
 	case grouplog.KindDeleted:

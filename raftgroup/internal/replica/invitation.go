@@ -54,7 +54,7 @@ func (q takeSnapshotQuery) serve(g *Replica, reply func(*grouppb.TakeSnapshotRes
 	}
 	resp := &grouppb.TakeSnapshotResponse{
 		Birth: g.key.Incarnation.Birth, Recovery: g.key.Incarnation.Recovery, Index: st.Index, Commits: st.Commits,
-		Announced: grouplog.EncodeRef(st.Announced.Ref), Disputed: st.IsSnapshotDisputed(), Held: grouplog.EncodeRef(g.snaps.Held()),
+		Announced: grouplog.EncodeRef(st.Announced.Ref), Disputed: g.store.dispute.Holds(st), Held: grouplog.EncodeRef(g.snaps.Held()),
 	}
 	if q.Session == 0 {
 		listParticipants(st, resp)

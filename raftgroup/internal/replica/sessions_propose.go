@@ -137,6 +137,14 @@ func (s *Session) voteDigests(g *Replica) {
 	}
 }
 
+// isAccused reports whether the producer of a snapshot has disagreed with other copies since it captured its state.
+// If the producer's session has ended meanwhile, any subscription here may be the producer.
+func (ss *sessions) isAccused(st *grouplog.State, ref snapshot.Ref) bool {
+	return slices.ContainsFunc(ss.subs, func(sub *Session) bool {
+		return sub.voter.WasAccusedSince(ref.Index) && (sub.prop.Session == ref.Maker || st == nil || !st.IsLive(ref.Maker))
+	})
+}
+
 // hasDigest reports whether the producer of a snapshot has a digest for it.
 func (ss *sessions) hasDigest(ref snapshot.Ref) bool {
 	return slices.ContainsFunc(ss.subs, func(sub *Session) bool {

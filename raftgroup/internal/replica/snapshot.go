@@ -135,6 +135,7 @@ type snapshotMade snapkeeper.Product
 
 func (r snapshotMade) handle(g *Replica) {
 	r.HasDigest, r.MustShare = g.sessions.hasDigest(r.Ref), g.sessions.noteStored(r.Ref, g.now)
+	r.IsAccused = g.sessions.isAccused(g.state, r.Ref)
 	g.carryOut(g.snaps.Made(g.snapshotFacts(), snapkeeper.Product(r)))
 	if g.snaps.Unannounced() == r.Ref {
 		g.reviewMade()

@@ -54,6 +54,9 @@ type groupStorage struct {
 	laggards laggards
 	empties  snapkeeper.Empties
 	refusals snapkeeper.Refusals
+
+	// dispute outlasts a quiesced period too. Owned by the group's step.
+	dispute grouplog.Dispute
 }
 
 func (s *groupStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {

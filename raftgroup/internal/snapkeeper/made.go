@@ -16,6 +16,8 @@ const (
 	announceRetry = 2 * time.Second
 	// emptyWaitSpace is the free space below which a disk is too short to wait for absent subscribers.
 	emptyWaitSpace = 64 << 20
+
+	unconfirmed = "snapshot discarded: the digests do not confirm it"
 )
 
 // madeState says what a subscriber on this node has stored, and the log has not announced yet.
@@ -41,6 +43,7 @@ type made struct {
 type Product struct {
 	Ref       snapshot.Ref
 	HasDigest bool
+	IsAccused bool // its producer has disagreed with other copies since it captured the state
 	MustShare bool // a caller waits until every replica holds it
 	// EmptyAfter is nil, unless the snapshot is empty and its producer has never shown any state.
 	EmptyAfter *LastSnapshot
@@ -54,6 +57,9 @@ type LastSnapshot struct {
 
 // Made takes a new snapshot. Review then decides whether it is announced.
 func (k *Keeper) Made(f Facts, p Product) []Action {
+	if p.IsAccused && !p.HasDigest { // its round has closed while it was written, so no digest can confirm it
+		return []Action{Warn{Message: unconfirmed, Index: p.Ref.Index}, Unpin{p.Ref}, RemoveOld}
+	}
 	isWorse := k.made.state == madeTrusted || k.made.ref.Index > p.Ref.Index // than that of another subscriber here
 	if p.EmptyAfter != nil && isWorse {
 		return []Action{Unpin{p.Ref}}
@@ -124,7 +130,7 @@ func (k *Keeper) Review(f Facts, r Review) []Action {
 	switch wait, ok := k.made.check.Verdict(k.made.ref, r.Voter, f.State, f.HasLeader, f.Now); {
 	case wait && !e.awaitsOnlyLostSite(r.Subscribers) && !e.awaitsOnlyIncomplete():
 	case !ok:
-		e.do(Warn{Message: "snapshot discarded: the digests do not confirm it", Index: k.made.ref.Index})
+		e.do(Warn{Message: unconfirmed, Index: k.made.ref.Index})
 		e.dropMade()
 	default:
 		record := &grouppb.SnapshotAnnounce{Ref: grouplog.EncodeRef(k.made.ref), Node: slices.Clone(f.Node[:]), Stateless: k.made.state == madeEmpty}

@@ -144,3 +144,16 @@ func TestSnapshotAwaitsNoDigestFromALostSite(t *testing.T) {
 	s.nodes[2].up = false
 	s.expect(s.review(1, 2, 3), "announce B")
 }
+
+func TestAccusedSnapshotNeedsItsDigest(t *testing.T) {
+	s := newScript(t, "aaa", 1)
+	slow := s.request(1)
+	s.store(s.request(1))
+	actions := s.keeper.Made(s.facts(), Product{Ref: slow, IsAccused: true})
+	s.check(slices.Contains(actions, Action(Unpin{slow})), "its file is released")
+	s.expect(s.review(), "announce B")
+
+	compared := s.request(1)
+	s.keeper.Made(s.facts(), Product{Ref: compared, IsAccused: true, HasDigest: true})
+	s.check(s.keeper.Unannounced() == compared, "the votes decide on a snapshot that has a digest")
+}
