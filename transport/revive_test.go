@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -38,4 +39,38 @@ func TestMessagesResumeSoonAfterAnOutage(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The outage ends during a search. The relay's dial gets through, and the search's own direct dial stays silent.
+func TestSearchTakesNoRelayAfterAnOutage(t *testing.T) {
+	var outage atomic.Bool
+	inMesh(t, 3, func(node byte, c *Config) {
+		if node == 1 {
+			c.Network = backedOffTo{backedOff{c.Network, &outage}, "host2:"}
+		}
+	}, func(m *mesh) {
+		m.talk(5 * time.Second)
+		outage.Store(true)
+		m.mem.SetPower("host2", false)
+		m.talk(3 * time.Second)
+		outage.Store(false)
+		m.mem.SetPower("host2", true)
+		for range 30 {
+			m.talk(100 * time.Millisecond)
+			m.wantRoute(0)
+		}
+	})
+}
+
+// backedOffTo is backedOff for the addresses with a prefix.
+type backedOffTo struct {
+	backedOff
+	prefix string
+}
+
+func (n backedOffTo) Dial(ctx context.Context, address string) (net.Conn, error) {
+	if strings.HasPrefix(address, n.prefix) {
+		return n.backedOff.Dial(ctx, address)
+	}
+	return n.network.Dial(ctx, address)
 }

@@ -23,6 +23,7 @@ type search struct {
 	began time.Time
 
 	linked   chan struct{} // closed when a direct handshake has succeeded
+	link     sync.Once     // closes linked
 	results  chan id.Node  // the relay of each dial that has ended; direct: the dial has failed
 	attempts int           // the number of dials through relays
 	rejected atomic.Int64  // how many of them ended in a rejection, by the relay or the peer
@@ -63,7 +64,9 @@ func (s *search) run() id.Node {
 	defer s.dials.Wait()
 	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.DialTimeout+p.patience())
 	defer cancel()
+	_, current := p.path()
 	s.dials.Go(func() { s.dialDirectly(ctx) })
+	s.dials.Go(func() { s.dialAfterOutage(ctx, current) })
 	wanted := max(p.countReplaceable(), 1)
 	s.results = make(chan id.Node, wanted*len(relays))
 	for _, via := range relays {
@@ -100,12 +103,23 @@ func (s *search) dialDirectly(ctx context.Context) {
 	for {
 		if c, err := t.connectVia(ctx, s.peer, direct, purposeFetch); err == nil {
 			t.release(c.raw)
-			close(s.linked)
+			s.link.Do(func() { close(s.linked) })
 			return
 		}
 		if !sleep(ctx, t.cfg.PingInterval/10) {
 			return
 		}
+	}
+}
+
+// dialAfterOutage dials directly once more when the end of an outage cancels current (see redial). TCP may retry the
+// first dial only seconds later, and a relay would then win on a link that works. The first dial goes on, because it
+// may be nearly done.
+func (s *search) dialAfterOutage(ctx, current context.Context) {
+	select {
+	case <-current.Done():
+		s.dialDirectly(ctx)
+	case <-ctx.Done():
 	}
 }
 
