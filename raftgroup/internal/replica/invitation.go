@@ -98,7 +98,8 @@ func (q takeSnapshotQuery) invite(g *Replica, resp *grouppb.TakeSnapshotResponse
 func (g *Replica) isPublishing(session uint64) bool {
 	awaitsAnnouncement := g.snaps.Unannounced().Maker == session && !g.snaps.IsHoldingBack()
 	announced := g.state.Announced.Ref
-	return awaitsAnnouncement || announced.Maker == session && announced.Index > g.snaps.Held().Index && g.snaps.FetchError() == nil
+	awaitsAdoption := announced.Maker == session && announced.Index > g.snaps.Held().Index
+	return awaitsAnnouncement || awaitsAdoption && g.snaps.FetchError() == nil
 }
 
 // invitation is the step's part of a subscription.Invitation. Concurrent callers share it.

@@ -140,8 +140,10 @@ func (s *Session) voteDigests(g *Replica) {
 // isAccused reports whether the producer of a snapshot has disagreed with other copies since it captured its state.
 // If the producer's session has ended meanwhile, any subscription here may be the producer.
 func (ss *sessions) isAccused(st *grouplog.State, ref snapshot.Ref) bool {
+	sessionEnded := st == nil || !st.IsLive(ref.Maker)
 	return slices.ContainsFunc(ss.subs, func(sub *Session) bool {
-		return sub.voter.WasAccusedSince(ref.Index) && (sub.prop.Session == ref.Maker || st == nil || !st.IsLive(ref.Maker))
+		mayBeProducer := sub.prop.Session == ref.Maker || sessionEnded
+		return mayBeProducer && sub.voter.WasAccusedSince(ref.Index)
 	})
 }
 

@@ -183,7 +183,9 @@ func (v *View) VotingDataCenters() (names []string) {
 	for _, o := range nodes {
 		_, remembered := v.Known(o.ID)
 		mayReturn := remembered || !slices.Contains(writtenOff, o.ID)
-		if name := placement.DataCenterKey(o.DataCenter); MayVote(o) && mayReturn && name != "" && !slices.Contains(names, name) {
+		name := placement.DataCenterKey(o.DataCenter)
+		isNewName := name != "" && !slices.Contains(names, name)
+		if MayVote(o) && mayReturn && isNewName {
 			names = append(names, name)
 		}
 	}

@@ -180,7 +180,8 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 	g, removed := s.Peers.Gossip(), IsRemoved(s.Dir, gone)
 	seen, known := g.Node(gone)
 	a.Alive, a.Places = seen.Alive, g.Places(gone)
-	a.Known = known || s.Peers.Roster.Has(gone) || removed || a.Listed > 0
+	isRecorded := s.Peers.Roster.Has(gone) || removed
+	a.Known = known || isRecorded || a.Listed > 0
 	if !req.Apply {
 		return a, nil
 	}
