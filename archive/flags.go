@@ -63,7 +63,9 @@ type flagValues struct {
 	located bool  // -archive has a value, which may be invalid
 	store   Store // nil: no archive
 	doubt   error // the location is probably a mistake, which only a node with data accepts
-	keep    time.Duration
+	// notice is logged for a directory with a name such as "on". That archive works, so the node starts and stays healthy.
+	notice string
+	keep   time.Duration
 }
 
 // parseLocation does not quote a URL in its errors, because it may hold a secret.
@@ -90,7 +92,7 @@ func (f *flagValues) parseLocation(text string) (err error) {
 	if what := usertext.LiteralPath(text); what != "" {
 		f.doubt = usertext.Ambiguous("the archive's location is taken literally, and contains " + what)
 	} else if usertext.IsSwitch(text) {
-		f.doubt = usertext.Ambiguous(fmt.Sprintf("the archive's location is taken literally, and %q is no location: give a path or a URL, or ./%s for a directory of that name", text, text))
+		f.notice = fmt.Sprintf("-archive takes a location, so %s names a directory: give a path or a URL, or write ./%[1]s if that is meant", text)
 	}
 	return f.doubt
 }
@@ -102,7 +104,7 @@ func (f *flagValues) continueEarlierArchive(dir string) {
 		return
 	}
 	f.store = Dir(dir)
-	f.doubt = fmt.Errorf("-archive %s means no archive, but the directory ./%[1]s holds one, which is continued: "+
+	f.notice = fmt.Sprintf("-archive %s means no archive, but the directory ./%[1]s holds one, which is continued: "+
 		"write ./%[1]s to keep it, or else restart without -archive and run copycat archive -end", dir)
 }
 
@@ -127,6 +129,9 @@ func (f *flagValues) start(cc copycat.CopyCat) error {
 	}
 	if n.Closed() {
 		return fmt.Errorf("archive: %w", copycat.ErrClosed)
+	}
+	if f.notice != "" {
+		n.Archiving().Log.Warn(f.notice)
 	}
 	if f.doubt != nil {
 		cause := fault.Config("%w", f.doubt)

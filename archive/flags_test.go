@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/archive"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memstore"
+	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
 // parseFlags does what a program does before it starts its node. All URLs open the given store.
@@ -48,7 +49,6 @@ func TestBadFlagsFailBeforeTheNodeStarts(t *testing.T) {
 		"needs -archive":       {"-archive-keep", "1h"},
 		"positive duration":    {"-archive", "dir", "-archive-keep", "7"},
 		"nothing has expanded": {"-config", file},
-		"is no location":       {"-archive", "true"},
 		"quotes":               {"-archive", `"/mnt/archive"`},
 	} {
 		_, err := parseFlags(nil, append(args, "-dir", t.TempDir())...)
@@ -191,22 +191,60 @@ func TestWordsThatSwitchTheArchiveOff(t *testing.T) {
 	})
 }
 
+// simulateWithLog is simulate for one node. logged reports whether its log contains a text.
+func simulateWithLog(t *testing.T, test func(t *testing.T, r *rig, logged func(text string) bool)) {
+	t.Helper()
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = log.Close() }() // the test has read all that it needs
+	simulateWith(t, virtual.Options{Nodes: 1, Log: log}, func(t *testing.T, r *rig) {
+		test(t, r, func(text string) bool {
+			written, err := os.ReadFile(log.Name())
+			r.must(err)
+			return strings.Contains(string(written), text)
+		})
+	})
+}
+
+// expectHealthyArchive checks that a node which has just started by flags archives to store. A condition would fail
+// copycat status -check on a cluster that was healthy under release 0.11.
+func (r *rig) expectHealthyArchive(store archive.Store) {
+	r.t.Helper()
+	r.openMap(r.Node(0), "later")
+	time.Sleep(15 * second)
+	if got := r.warning(0, copycat.ConditionSuspectConfig); got != "" {
+		r.t.Errorf("the warning is %q", got)
+	}
+	r.Shutdown(0)
+	if info, err := verify(r.t.Context(), store, archive.Point{}); err != nil || len(info.Structures) != 1 {
+		r.t.Errorf("the archive has %v: %v", info.Structures, err)
+	}
+}
+
 func TestArchiveInADirectoryNamedOffIsContinued(t *testing.T) {
 	t.Chdir(t.TempDir())
-	simulate(t, 1, func(t *testing.T, r *rig) {
+	simulateWithLog(t, func(t *testing.T, r *rig, logged func(string) bool) {
 		store := archive.Dir("off")
 		stop := r.archiveOn(0, store, archive.Options{})
 		time.Sleep(3 * second)
 		stop()
 		r.startByFlags("-archive", "off")
-		r.openMap(r.Node(0), "later")
-		time.Sleep(15 * second)
-		if got := r.warning(0, copycat.ConditionSuspectConfig); !strings.Contains(got, "./off holds one") {
-			t.Errorf("the warning is %q", got)
+		r.expectHealthyArchive(store)
+		if !logged("./off holds one") {
+			t.Error("the log has no warning")
 		}
-		r.Shutdown(0)
-		if info, err := verify(t.Context(), store, archive.Point{}); err != nil || len(info.Structures) != 1 {
-			t.Errorf("the archive has %v: %v", info.Structures, err)
+	})
+}
+
+func TestNewNodeArchivesToADirectoryNamedOn(t *testing.T) {
+	t.Chdir(t.TempDir())
+	simulateWithLog(t, func(t *testing.T, r *rig, logged func(string) bool) {
+		r.startByFlags("-archive", "on")
+		r.expectHealthyArchive(archive.Dir("on"))
+		if !logged("write ./on") {
+			t.Error("the log has no warning")
 		}
 	})
 }
