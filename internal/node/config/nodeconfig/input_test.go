@@ -1,10 +1,14 @@
 package nodeconfig
 
 import (
+	"errors"
 	"flag"
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/node/creds/pki"
 )
 
 func TestSwitchInPlaceOfAPath(t *testing.T) {
@@ -18,6 +22,22 @@ func TestSwitchInPlaceOfAPath(t *testing.T) {
 		if err := apply(); err == nil || !strings.Contains(err.Error(), "omit the setting") {
 			t.Errorf("-%s false: %v", name, err)
 		}
+	}
+}
+
+// An empty -tls-dir is an error, so a word is the way to override a directory that the environment names.
+func TestUnusedTLSDirectoryMayBeASwitch(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	if _, err := pki.Issue(dir, []pki.Node{{Name: "a", Hosts: []string{"a"}}}, time.Now(), time.Now().AddDate(1, 0, 0)); err != nil {
+		t.Fatal(err)
+	}
+	var fs flag.FlagSet
+	var c Config
+	apply := c.RegisterFlags(&fs)
+	args := []string{"-tls-dir", "none", "-tls-cert", dir + "/a/tls.crt", "-tls-key", dir + "/a/tls.key", "-tls-ca", dir + "/a/ca.crt"}
+	if err := errors.Join(fs.Parse(args), apply()); err != nil || c.TLS == nil {
+		t.Errorf("TLS is %v: %v", c.TLS, err)
 	}
 }
 

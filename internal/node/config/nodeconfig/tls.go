@@ -7,16 +7,21 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/internal/node/config/setting"
 	"github.com/copycat-replication/copycat/internal/node/creds/pki"
+	"github.com/copycat-replication/copycat/security"
 )
 
 // loadTLS sets a configuration for mutual TLS, if any of its files is named. The node reloads them itself. The
 // callbacks read the certificate again for a program that also uses the configuration elsewhere.
 func (v *flagValues) loadTLS() error {
 	f := &v.files
+	if err := checkTLSPaths(*f); err != nil {
+		return err
+	}
 	switch {
 	case f.TLSDir != "":
 		f.TLSCert = cmp.Or(f.TLSCert, filepath.Join(f.TLSDir, "tls.crt"))
@@ -52,6 +57,20 @@ func (v *flagValues) loadTLS() error {
 		RootCAs: roots, ClientCAs: roots, ClientAuth: tls.RequireAndVerifyClientCert,
 		GetCertificate:       func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return current(), nil },
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return current(), nil },
+	}
+	return nil
+}
+
+// checkTLSPaths ignores the directory if all three files are named, because nothing is read from it then.
+func checkTLSPaths(f security.Files) error {
+	paths := []string{f.TLSCert, f.TLSKey, f.TLSCA}
+	if slices.Contains(paths, "") {
+		paths = append(paths, f.TLSDir)
+	}
+	for _, path := range paths {
+		if err := setting.CheckPath(path); err != nil {
+			return fmt.Errorf("TLS path %q: %w", path, err)
+		}
 	}
 	return nil
 }

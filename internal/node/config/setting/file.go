@@ -18,6 +18,17 @@ const maxFile = 1 << 20
 // errSwitchForPath refuses a word such as "false" that names no file. Such a word must not turn security off.
 var errSwitchForPath = fault.Also(errors.New("expected a path, not a word that switches something on or off; to do without the file, omit the setting"), fs.ErrNotExist)
 
+// CheckPath refuses a word such as "false", unless a file has that name.
+func CheckPath(path string) error {
+	if !usertext.IsSwitch(path) {
+		return nil
+	}
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return errSwitchForPath
+	}
+	return nil
+}
+
 // ReadFile reads every file that people edit: see usertext.Decode. Its error omits the path, where a
 // user may have put the secret itself.
 func ReadFile(path string) (content []byte, err error) {

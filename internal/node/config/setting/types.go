@@ -5,8 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -27,6 +25,7 @@ func String(name string, to *string, usage string) Setting {
 }
 
 // Path is a setting for the path of a credential, which it makes absolute. An empty one is an error.
+// A word that CheckPath refuses stays as it is, so that the caller can check the paths that it uses.
 func Path(name string, to *string, usage string) Setting {
 	return Setting{Name: name, Usage: usage, ignored: func(string) bool { return false }, Parse: func(text string) (err error) {
 		switch {
@@ -34,10 +33,9 @@ func Path(name string, to *string, usage string) Setting {
 			return errors.New("the path is empty")
 		case strings.Contains(text, "-----BEGIN"):
 			return errors.New("expected a path, not PEM text")
-		case usertext.IsSwitch(text):
-			if _, err := os.Stat(text); errors.Is(err, fs.ErrNotExist) {
-				return errSwitchForPath
-			}
+		case CheckPath(text) != nil:
+			*to = text
+			return nil
 		}
 		*to, err = filepath.Abs(ExpandHome(text))
 		return err
