@@ -38,6 +38,7 @@ var ErrNothingCame = errors.New("nothing came")
 // the snapshot may be replaced meanwhile, and only an open transfer could still finish.
 func (st *Store) Fetch(dir Dir, ref snapshot.Ref, holder id.Node, members []id.Node, job func()) (_ *grouplog.State, received int64, _ error) {
 	defer st.slots.wake(st.env.Jobs.Transfers)
+	st.removeDropped(dir)
 	cleared := dir.Files.clear(st.env.Snapshots, dir.LocalID)
 	s, err := st.SnapshotState(dir, ref)
 	if err == nil && ref == dir.Files.Names()[0] {

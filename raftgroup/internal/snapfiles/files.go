@@ -21,7 +21,7 @@ import (
 // a file that was pinned calls clear before.
 type Files struct {
 	Gone  atomic.Bool // the replica is being removed: it gets no file any more
-	LetGo atomic.Bool // dropPrevious let go of a file, which is to be removed before the next one is made
+	LetGo atomic.Bool // dropPrevious let go of a file, which is to be removed before the next one is made or fetched
 	Lost  atomic.Bool // the replica cannot start without a file that no other one has, or a newer one
 
 	Sent  atomic.Uint64 // index of the last one that went to another node to its end
@@ -109,20 +109,23 @@ func (f *Files) commit(w *snapshot.Writer) (snapshot.Ref, error) {
 // retain removes every other file of the group. One that is pinned while it does
 // may go too.
 func (f *Files) retain(store *snapshot.Store, local uint64) error {
-	return f.remove(store.Retain, local)
+	f.disk.Lock()
+	defer f.disk.Unlock()
+	f.LetGo.Store(false) // under the lock: a new file that no longer sees it waits for this removal
+	return f.removeLocked(store.Retain, local)
 }
 
 // clear removes what came in vain of older files than the newest that must stay. Those that are
 // complete stay: the log may have an announcement that this replica has not come to. When it
 // returns, no file is being removed that was pinned before the call.
 func (f *Files) clear(store *snapshot.Store, local uint64) error {
-	return f.remove(store.ClearPartial, local)
-}
-
-// remove calls others with the files that must stay.
-func (f *Files) remove(others func(uint64, ...snapshot.Ref) error, local uint64) error {
 	f.disk.Lock()
 	defer f.disk.Unlock()
+	return f.removeLocked(store.ClearPartial, local)
+}
+
+// removeLocked calls others with the files that must stay. The caller holds disk.
+func (f *Files) removeLocked(others func(uint64, ...snapshot.Ref) error, local uint64) error {
 	if f.ended {
 		return nil
 	}

@@ -63,6 +63,13 @@ func (st *Store) RemoveOld(dir Dir) {
 	}
 }
 
+// removeDropped precedes each new file. That may need the space of a dropped one, whose removal job may still be queued.
+func (st *Store) removeDropped(dir Dir) {
+	if dir.Files.LetGo.Load() {
+		st.RemoveOld(dir)
+	}
+}
+
 // WriteSnapshot stores what a provider returned, with the state of the cursor
 // that stands at the make. It runs on the consumer's goroutine, and waits now and
 // then if it is to be paced.
@@ -73,9 +80,7 @@ func (st *Store) WriteSnapshot(dir Dir, s *grouplog.State, maker uint64, write f
 	}
 	st.makes.begin(to, st.env.Clock.Now())
 	defer st.makes.end(to)
-	if dir.Files.LetGo.Swap(false) {
-		st.RemoveOld(dir) // the job for it may come too late
-	}
+	st.removeDropped(dir)
 	encoded := s.Encode()
 	var w *snapshot.Writer
 	err := dir.Files.change(func() (err error) {
