@@ -292,4 +292,10 @@ var ruleBugs = []bug{
 		edits: []edit{{"internal/node/wiring.go", `i.Claims, claimed = `, `_, claimed = `}},
 		units: []string{"internal/testing/integration"}, test: "TestDeferredVoterIsClaimedOnDisk",
 	},
+	{
+		name:  "lagging readers: an offer to quiesce covers absent members",
+		why:   "a follower drops the log that a cut-off subscriber needs after a failover",
+		edits: []edit{{replica + "/compaction_lag.go", `slices.Contains(offer.Absent, uint64(r))`, `slices.Contains(offer.Absent[:0], uint64(r))`}},
+		units: []string{replica}, test: "TestOfferWithoutAMemberReleasesNoLog",
+	},
 }

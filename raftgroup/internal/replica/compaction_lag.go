@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -86,17 +87,19 @@ func (l *laggards) readers(g *Replica, horizon uint64) (readers retention.Lag, u
 	return readers, until
 }
 
-// onQuiescing follows an offer to quiesce at an index. A leader makes one when every live member has the whole log.
-func (l *laggards) onQuiescing(g *Replica, index uint64) {
+// onQuiescing follows an offer to quiesce. A leader makes one when every member has the whole log, except the absent ones.
+// A leader of an older release does not name those, so this node's gossip counts too, although it may learn of a failure later.
+func (l *laggards) onQuiescing(g *Replica, offer *grouppb.Quiet) {
 	if !l.holding {
 		return
 	}
 	for _, s := range g.state.Sessions.Live {
-		if _, member := g.state.ReplicaOn(s.Node); !member || !isLive(s.Node, g.host.LiveNodes()) {
+		r, member := g.state.ReplicaOn(s.Node)
+		if !member || slices.Contains(offer.Absent, uint64(r)) || !isLive(s.Node, g.host.LiveNodes()) {
 			return
 		}
 	}
-	if l.remote.OnAllCurrent(index, g.now) {
+	if l.remote.OnAllCurrent(offer.Index, g.now) {
 		g.trimNow()
 	}
 }

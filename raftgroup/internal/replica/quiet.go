@@ -375,7 +375,7 @@ func (q *quietness) onQuiet(g *Replica, from id.Replica, node id.Node, m *groupp
 	switch m.Kind {
 	case grouppb.Quiet_OFFER, grouppb.Quiet_EARLY_OFFER:
 		g.drainReady() // what was just committed counts
-		g.store.laggards.onQuiescing(g, m.Index)
+		g.store.laggards.onQuiescing(g, m)
 		if g.isLeader() || g.lead != uint64(from) || m.Term != g.rn.term() || m.Index != g.lastIndex || !g.isIdle() {
 			return // no answer: the leader asks again
 		}
@@ -426,11 +426,18 @@ func (q *quietness) stopResting(g *Replica) {
 	g.host.ticking.Add(g)
 }
 
-// tellMembers tells all other members something about rest.
+// tellMembers tells all other members something about rest. The message names the members that it leaves out.
 func (q *quietness) tellMembers(g *Replica, kind grouppb.Quiet_Kind, term, index uint64, except downNodes) {
-	for _, r := range memberReplicas(g.state.Conf) {
+	members := memberReplicas(g.state.Conf)
+	m := &grouppb.Quiet{Kind: kind, Term: term, Index: index}
+	for _, r := range members {
+		if except.has(g.state.Members[r]) {
+			m.Absent = append(m.Absent, uint64(r))
+		}
+	}
+	for _, r := range members {
 		if r != g.self && !except.has(g.state.Members[r]) {
-			g.tell(r, g.state.Members[r], encodeQuiet(kind, term, index))
+			g.tell(r, g.state.Members[r], grouplog.Marshal(m, wire.KindQuiet))
 		}
 	}
 }
