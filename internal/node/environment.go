@@ -25,7 +25,8 @@ type Environment struct {
 	Wall      func() time.Time // the time of day; nil: time.Now
 	Entropy   io.Reader        // for a new node's ID; nil: crypto/rand
 
-	LevelsBehind uint32 // the node advertises a feature level that much lower, as an earlier release does
+	LevelsBehind       uint32 // the node advertises a feature level that much lower, as an earlier release does
+	SlowClockThreshold int    // see raftgroup.Config; 0: its default
 }
 
 type environmentKey struct{}

@@ -47,6 +47,8 @@ type Options struct {
 	Found func(context.Context, *Cluster) error
 	// LevelsBehind makes the first nodes advertise an earlier release's feature level, until SetLevel.
 	LevelsBehind uint32
+	// SlowClockThreshold replaces that of raftgroup.Config, so that a few structures count as many.
+	SlowClockThreshold int
 	// Tick is the watchdog's unit of real time. Default: a second.
 	Tick time.Duration
 }
@@ -64,7 +66,8 @@ type Cluster struct {
 	silent atomic.Bool  // the test has ended, and must not be logged to
 	tasks  sync.WaitGroup
 
-	snapshotDelay atomic.Int64 // see DelaySnapshots
+	snapshotDelay      atomic.Int64 // see DelaySnapshots
+	slowClockThreshold int
 
 	adding   sync.Mutex // held by Add
 	mu       sync.Mutex // never held across a wait

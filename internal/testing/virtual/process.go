@@ -97,7 +97,7 @@ func (c *Cluster) StartContext(ctx context.Context, i int) error {
 	env := node.Environment{
 		FS: m.disk.fs, Cold: m.disk.cold, Network: p.host, BootClock: node.SystemClock{},
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(m.offset.Load())) },
-		Lookup: lookUp, LevelsBehind: m.behind.Load(),
+		Lookup: lookUp, LevelsBehind: m.behind.Load(), SlowClockThreshold: c.slowClockThreshold,
 	}
 	c.mu.Unlock()
 	if c.seed != 0 {
