@@ -51,12 +51,13 @@ func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse,
 		return true, t.explainLacking(all)
 	}
 	received, progressAt := map[id.Node]uint64{}, t.env.Clock.Now()
-	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+	report := func() {
 		t.enter(fmt.Sprintf("waiting for %d of %d replicas to fetch the snapshot", len(waiting), len(all)))
+	}
+	report()
+	for pause := firstPause; ; pause = min(2*pause, maxPause) {
 		probes := t.probeAll(ctx, waiting, held)
-		if ctx.Err() != nil {
-			return false, fmt.Errorf("nodes %v: %w", waiting, context.Cause(ctx))
-		}
+		ended := context.Cause(ctx) // a probe that it has cut short says nothing against its member
 		// One clock serves all members, because a member receives nothing while its neighbor fetches for their site.
 		now, limit := t.env.Clock.Now(), patience
 		for _, p := range probes {
@@ -70,15 +71,19 @@ func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse,
 		for _, p := range probes {
 			if t.covers(p.held) {
 				t.checked[p.node] = nil
-			} else if t.isAway(p.node) || now.Sub(progressAt) >= limit {
+			} else if ended == nil && (t.isAway(p.node) || now.Sub(progressAt) >= limit) {
 				t.checked[p.node] = p.cause()
 			}
 		}
 		if waiting = slices.DeleteFunc(waiting, t.isChecked); len(waiting) == 0 {
 			return false, nil
 		}
-		if err := t.env.Sleep(ctx, pause); err != nil {
-			return false, fmt.Errorf("nodes %v: %w", waiting, err)
+		report()
+		if ended == nil {
+			ended = t.env.Sleep(ctx, pause)
+		}
+		if ended != nil {
+			return false, fmt.Errorf("nodes %v: %w", waiting, ended)
 		}
 	}
 }

@@ -29,6 +29,7 @@ type member struct {
 	receivesUntil time.Duration
 	pending       bool          // it says that it is about to fetch
 	silent        bool          // no RPC gets an answer
+	hangs         bool          // likewise, and each lasts until its context ends
 	dead          bool          // likewise, and gossip knows that
 	joinsAt       time.Duration // it is no member before
 }
@@ -56,9 +57,12 @@ func (g *scriptedGroup) Nodes() (live []api.Node) {
 	return live
 }
 
-func (g *scriptedGroup) Call(_ context.Context, to id.Node, method uint16, _ []byte) ([]byte, error) {
+func (g *scriptedGroup) Call(ctx context.Context, to id.Node, method uint16, _ []byte) ([]byte, error) {
 	m, elapsed := g.members[to[0]-1], time.Since(g.began)
-	if m.silent || m.dead {
+	if m.hangs {
+		<-ctx.Done()
+	}
+	if m.silent || m.hangs || m.dead {
 		return nil, errors.New("no answer")
 	}
 	var held *grouppb.SnapshotRef
@@ -160,6 +164,22 @@ func TestEndlessTransferEndsWithTheContext(t *testing.T) {
 		g := &scriptedGroup{members: []member{{}, {holdsAt: never, receivesUntil: never}}}
 		if err := g.take(ctx); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), memberNode(1).String()) {
 			t.Errorf("got %v, want the context's error and the node that lacks the snapshot", err)
+		}
+	})
+}
+
+func TestContextErrorNamesOnlyMembersWithoutTheSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		g := &scriptedGroup{members: []member{{}, {}, {hangs: true}}}
+		err := g.take(ctx)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("got %v, want the context's error", err)
+		}
+		text := err.Error()
+		if !strings.Contains(text, "1 of 3") || !strings.Contains(text, memberNode(2).String()) || strings.Contains(text, memberNode(1).String()) {
+			t.Errorf("got %q, want only the third member", text)
 		}
 	})
 }
