@@ -295,7 +295,7 @@ var ruleBugs = []bug{
 	{
 		name:  "lagging readers: an offer to quiesce covers absent members",
 		why:   "a follower drops the log that a cut-off subscriber needs after a failover",
-		edits: []edit{{replica + "/compaction_lag.go", `slices.Contains(offer.Absent, uint64(r))`, `slices.Contains(offer.Absent[:0], uint64(r))`}},
+		edits: []edit{{replica + "/compaction_lag.go", ` || offer.SubscriberAbsent`, ``}},
 		units: []string{replica}, test: "TestOfferWithoutAMemberReleasesNoLog",
 	},
 }

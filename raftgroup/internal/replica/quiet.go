@@ -426,16 +426,11 @@ func (q *quietness) stopResting(g *Replica) {
 	g.host.ticking.Add(g)
 }
 
-// tellMembers tells all other members something about rest. The message names the members that it leaves out.
+// tellMembers tells all other members something about rest. The message says whether it leaves out a subscriber's node.
 func (q *quietness) tellMembers(g *Replica, kind grouppb.Quiet_Kind, term, index uint64, except downNodes) {
-	members := memberReplicas(g.state.Conf)
-	m := &grouppb.Quiet{Kind: kind, Term: term, Index: index}
-	for _, r := range members {
-		if except.has(g.state.Members[r]) {
-			m.Absent = append(m.Absent, uint64(r))
-		}
-	}
-	for _, r := range members {
+	hasSubscriber := func(d liveness.DownNode) bool { return len(g.state.Sessions.OfNode(d.Node)) > 0 }
+	m := &grouppb.Quiet{Kind: kind, Term: term, Index: index, SubscriberAbsent: slices.ContainsFunc(except, hasSubscriber)}
+	for _, r := range memberReplicas(g.state.Conf) {
 		if r != g.self && !except.has(g.state.Members[r]) {
 			g.tell(r, g.state.Members[r], grouplog.Marshal(m, wire.KindQuiet))
 		}
