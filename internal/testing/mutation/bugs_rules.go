@@ -298,4 +298,16 @@ var ruleBugs = []bug{
 		edits: []edit{{replica + "/compaction_lag.go", ` || offer.SubscriberAbsent`, ``}},
 		units: []string{replica}, test: "TestOfferWithoutAMemberReleasesNoLog",
 	},
+	{
+		name:  "lossy leader: give up in a new term",
+		why:   "it keeps leading for ten minutes if its successor loses the election",
+		edits: []edit{{"raftgroup/internal/rebalance/rebalancer.go", `links: b.links}`, `links: linkTracker{since: b.links.since}}`}},
+		units: []string{replica}, test: "TestLossyLeaderTransfersAgainAfterAFailedElection",
+	},
+	{
+		name:  "lossy leader: ignore other leaders",
+		why:   "leadership keeps moving where all links are poor",
+		edits: []edit{{replica + "/step.go", `g.leader.rebalancer.OnOtherLeader()`, ``}},
+		units: []string{replica}, test: "TestLossyLeaderStaysWhenLeadershipHasComeBack",
+	},
 }

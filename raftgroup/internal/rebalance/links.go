@@ -19,7 +19,7 @@ const (
 // linkTracker decides when a leader hands over because its links lose packets or delay messages.
 type linkTracker struct {
 	since  time.Time // when this replica last began to try
-	trying bool      // that was in this term
+	trying bool      // no other replica has led since
 }
 
 // isDelayed reports whether the link to a member is degraded, if the directory knows.

@@ -45,5 +45,8 @@ func TestLeaderYieldsOnlyWhenItMayHelp(t *testing.T) {
 	want(false, withPoorLinks(yieldTime, 0, 2, 3), "after trying in vain")
 	want(true, withPoorLinks(yieldPause, 0, 2, 3), "after the pause")
 	b = b.Next()
+	want(true, withPoorLinks(yieldPause+time.Second, 0, 2, 3), "when the successor has lost its election")
+	b.OnOtherLeader()
+	b = b.Next()
 	want(false, withPoorLinks(yieldPause+time.Second, 0, 2, 3), "when the lead has come back")
 }

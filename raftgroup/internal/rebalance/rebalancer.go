@@ -71,7 +71,11 @@ type Rebalancer struct {
 }
 
 // Next returns the Rebalancer for this replica's next term as leader.
-func (b *Rebalancer) Next() Rebalancer { return Rebalancer{links: linkTracker{since: b.links.since}} }
+func (b *Rebalancer) Next() Rebalancer { return Rebalancer{links: b.links} }
+
+// OnOtherLeader ends this replica's attempt to transfer leadership because of its links. A new term alone
+// does not: the successor may lose its election, and this replica win the next.
+func (b *Rebalancer) OnOtherLeader() { b.links.trying = false }
 
 // Tick returns what the leader should do now. The leader calls it about twice a second.
 func (b *Rebalancer) Tick(v View) []Action {

@@ -28,6 +28,7 @@ type scene struct {
 	layout   layout
 	onSend   func(*parcel) error // sees each message; an error refuses it
 	unlisted int                 // the node that gossip takes for dead
+	lossy    int                 // the node that finds all its links degraded
 }
 
 // layout describes the cluster of a scene.
@@ -117,6 +118,8 @@ func (n sceneNode) Nodes() []api.Node {
 	}
 	return slices.DeleteFunc(nodes, func(o api.Node) bool { return nodeNumber(o.ID) == n.scene.unlisted })
 }
+
+func (n sceneNode) Delays(id.Node) bool { return n.n == n.scene.lossy }
 
 func (s *scene) must(err error) {
 	s.t.Helper()

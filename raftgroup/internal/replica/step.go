@@ -212,6 +212,9 @@ func (g *Replica) onSoftState(s *raft.SoftState) {
 		g.earlyCampaign.noteOutage(g, id.Replica(s.Lead))
 		g.earlyCampaign.leader = id.Replica(s.Lead)
 		g.earlyCampaign.monitorLeader(g)
+		if s.RaftState != raft.StateLeader {
+			g.leader.rebalancer.OnOtherLeader()
+		}
 	}
 	g.leader.onRole(g, s.RaftState == raft.StateLeader)
 	if changed {
