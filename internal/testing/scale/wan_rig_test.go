@@ -50,7 +50,8 @@ type wan struct {
 
 // simulateWAN runs a test with perSite nodes in each site. configure may be nil.
 func simulateWAN(t *testing.T, perSite int, rtt roundTrips, configure func(int, *copycat.Config), test func(wan)) {
-	virtual.Run(t, virtual.Options{Nodes: sites * perSite, Configure: func(i int, cfg *copycat.Config) {
+	// After a tick without progress, the watchdog stops the world to read all stacks. With 150 nodes that takes seconds.
+	virtual.Run(t, virtual.Options{Nodes: sites * perSite, Tick: 30 * time.Second, Configure: func(i int, cfg *copycat.Config) {
 		cfg.Logger, cfg.Profile = slog.New(slog.DiscardHandler), copycat.WAN
 		cfg.DataCenter, cfg.NonVoting = [...]string{"home", "near", "far"}[i%sites], i >= sites
 		if configure != nil {
