@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -78,9 +79,7 @@ func relayWhileTheCARolls(t *testing.T, binaries [3]string) {
 	roll(func() error { return pki.DropAuthorities(certs) })
 	r.More(50, subs...)
 	for _, n := range []*Node{a, b} {
-		if !isRelaying(n) {
-			t.Errorf("node %d uses no relay", n.Number)
-		}
+		r.Wait(time.Minute, "a relay", func() (bool, string) { return isRelaying(n), fmt.Sprint("node ", n.Number, " uses none") })
 	}
 	r.Net.Heal()
 	healed()
@@ -92,10 +91,13 @@ func relayWhileTheCARolls(t *testing.T, binaries [3]string) {
 	finish(t, r)
 }
 
-// isRelaying reports whether a node's last change of route was to a relay.
+var linkDownChange = regexp.MustCompile(`health condition (raised|cleared)".* kind=link_down`)
+
+// isRelaying reports whether a node has the condition link_down. The transport's own warning would not do,
+// because it is rate-limited: a node that loses its relay and finds it again logs only the loss.
 func isRelaying(n *Node) bool {
-	log := n.Log()
-	return strings.LastIndex(log, "connecting through another node") > strings.LastIndex(log, "dialed directly again")
+	changes := linkDownChange.FindAllStringSubmatch(n.Log(), -1)
+	return len(changes) > 0 && changes[len(changes)-1][1] == "raised"
 }
 
 // secure gives all nodes a cluster key, and certificates from a new CA in dir.
