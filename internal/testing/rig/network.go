@@ -199,6 +199,9 @@ func (e endpoint) Fetch(ctx context.Context, to id.Node, request []byte) (io.Rea
 }
 
 func sleep(ctx context.Context, d time.Duration) error {
+	if d <= 0 { // as in virtual.Sleep, which says why
+		return ctx.Err()
+	}
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

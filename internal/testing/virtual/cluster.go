@@ -222,6 +222,10 @@ func (c *Cluster) Operator(ctx context.Context, i int) (_ context.Context, targe
 
 // Sleep waits for d, and reports false if ctx has ended.
 func Sleep(ctx context.Context, d time.Duration) bool {
+	// In virtual time, timers that are due at once can crash the race detector (https://go.dev/issue/78156).
+	if d <= 0 {
+		return ctx.Err() == nil
+	}
 	select {
 	case <-time.After(d):
 	case <-ctx.Done():
