@@ -60,6 +60,7 @@ func (t *Transport) ReplaceCredentials(c security.Credentials) error {
 			closeQuietly(raw)
 		}
 	}
+	t.resumeSearches()
 	return nil
 }
 

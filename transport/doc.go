@@ -53,7 +53,8 @@
 // transport races direct handshakes against some through Config.Relays (search.go). If only a relay leads to the
 // peer, all connections to it are dialed through that relay (relay.go), and those on the old route break. The
 // connections that won the race replace them, without another handshake (blank.go). If a certificate or
-// key is rejected through every relay too, rejections start no search for 60 ping intervals (rejection.go).
+// key is rejected through every relay too, rejections start no search for 60 ping intervals, or until
+// a sign of a repair (rejection.go).
 //
 // Each node decides for the connections that it dials (route.go). It returns to the direct link when that has
 // worked for 5 ping intervals, and for up to 60 if it keeps failing. Nothing above the transport knows the route.

@@ -59,6 +59,7 @@ func (t *Transport) serveAccepted(c *conn) error {
 		return err
 	}
 	p.reachable()
+	p.onAccepted(c.remote.incarnation)
 	c.t, c.traffic = t, &p.traffic
 	made := time.Now()
 	l := p.attach(c)

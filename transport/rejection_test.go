@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/security"
 )
 
 // redirected is a network whose dials go where a function says.
@@ -112,4 +114,72 @@ func TestSearchAroundAFirewallIsRepeatedAfterAnOutage(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Nodes 1 and 2 need node 3 as a relay. One of the three has a wrong key for a while.
+func TestRepairEndsThePauseOfSearches(t *testing.T) {
+	for name, wrong := range map[string]byte{"this node": 1, "the peer": 2, "the relay": 3} {
+		t.Run(name, func(t *testing.T) {
+			var good security.Credentials
+			inMesh(t, 4, func(n byte, c *Config) {
+				inspectTLS(t)(n, c)
+				if c.Logger = nil; n == wrong {
+					good, c.Key = security.Credentials{Key: c.Key, TLS: c.TLS}, bytes.Repeat([]byte{8}, 16)
+				}
+			}, func(m *mesh) {
+				callFor := func(seconds int) (err error) {
+					for range seconds {
+						time.Sleep(time.Second)
+						if wrong != 1 { // node 1 must not depend on the others to notice its own reload
+							_ = m.nodes[1].Probe(m.Context(), nodeID(3))
+						}
+						if wrong == 2 {
+							_ = m.nodes[2].Probe(m.Context(), nodeID(1))
+						}
+						err = m.call(time.Second)
+					}
+					return err
+				}
+				if callFor(5) == nil {
+					m.Fatal("a call went through")
+				}
+				if err := m.nodes[wrong].ReplaceCredentials(good); err != nil {
+					m.Fatal(err)
+				}
+				if err := callFor(10); err != nil {
+					m.Errorf("10 s after the repair: %v", err)
+				}
+			})
+		})
+	}
+}
+
+// Node 2 rejects the certificate of node 1, and opens connections to it all the time.
+func TestRejectionInOneDirectionKeepsThePause(t *testing.T) {
+	var searches atomic.Int64
+	inMesh(t, 3, func(n byte, c *Config) {
+		c.TLS, c.Logger = c.TLS.Clone(), nil
+		if n == 2 {
+			c.TLS.ClientCAs = testTLS(t).ClientCAs
+		}
+		c.Network = redirected{c.Network, func(address string) string {
+			if n == 1 && strings.HasPrefix(address, "host3:") {
+				searches.Add(1)
+			}
+			return address
+		}}
+	}, func(m *mesh) {
+		for range 10 {
+			if m.call(time.Second) == nil {
+				m.Fatal("a call went through")
+			}
+			time.Sleep(2 * time.Second)
+			if err := m.nodes[2].Introduce(m.Context(), nodeID(1)); err != nil {
+				m.Fatal(err)
+			}
+		}
+		if n := searches.Load(); n != 2 {
+			m.Errorf("%d searches, want one after the first rejection, and one after the first connection from node 2", n)
+		}
+	})
 }

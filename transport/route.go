@@ -37,7 +37,7 @@ type route struct {
 
 	hold       time.Duration // see minHold
 	returned   time.Time     // to the direct link
-	rejectedAt time.Time     // when a search from this path was last rejected through every relay
+	rejections rejections    // on this path
 }
 
 // task runs one at a time, with pauses.
@@ -82,8 +82,10 @@ func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (*conn, e
 		stop()
 		cancel()
 		switch {
-		case err == nil || ctx.Err() != nil:
-			return c, err
+		case err == nil:
+			p.onDialed()
+			return c, nil
+		case ctx.Err() != nil:
 		case current.Err() != nil:
 			continue
 		case isRejection(err):
@@ -186,7 +188,7 @@ func (p *peer) switchTo(from, to path) (switched bool) {
 		r.hold = minHold * t.cfg.PingInterval
 	}
 	r.change()
-	r.path, r.rejectedAt = to, time.Time{}
+	r.path, r.rejections = to, rejections{}
 	r.current, r.change = context.WithCancel(context.Background())
 	current, hold := r.current, r.hold
 	p.dialBackoff.reset()

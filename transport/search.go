@@ -39,7 +39,7 @@ func (p *peer) findRoute(from path) {
 	s := &search{peer: p, began: time.Now(), linked: make(chan struct{})}
 	to := path{via: s.run()}
 	if s.attempts > 0 && int(s.rejected.Load()) == s.attempts {
-		p.onSearchRejected()
+		p.onSearchRejected(s.began)
 	}
 	moves := to.via != from.via
 	for _, c := range s.conns {
@@ -68,14 +68,15 @@ func (s *search) run() id.Node {
 	s.dials.Go(func() { s.dialDirectly(ctx) })
 	s.dials.Go(func() { s.dialAfterOutage(ctx, current) })
 	wanted := max(p.countReplaceable(), 1)
-	s.results = make(chan id.Node, wanted*len(relays))
+	// Only the most promising relay gets the extra tunnels. If the peer is down, all nodes search for it at once, in vain.
+	extra, release := t.reserveTunnels(relays[0], wanted-1)
+	defer release()
+	s.results = make(chan id.Node, len(relays)+extra)
 	for _, via := range relays {
 		s.dialThrough(ctx, via)
-		extra, release := t.reserveTunnels(via, wanted-1)
-		defer release()
-		for range extra {
-			s.dialThrough(ctx, via)
-		}
+	}
+	for range extra {
+		s.dialThrough(ctx, relays[0])
 	}
 	return s.awaitWinner()
 }

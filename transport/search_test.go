@@ -68,6 +68,19 @@ func TestSearchKeepsTheWinningConnections(t *testing.T) {
 	})
 }
 
+func TestSearchOpensExtraTunnelsAtTheFirstRelayOnly(t *testing.T) {
+	inMesh(t, 4, nil, func(m *mesh) {
+		m.connectAll(1, 2)
+		time.Sleep(3 * time.Second)
+		m.mem.SetPower("host2", false)
+		m.connectAll(1, 2)
+		time.Sleep(2 * time.Second)
+		if first, second := m.tunnels(3), m.tunnels(4); first != 3 || second != 1 {
+			m.Errorf("the first relay has %d tunnels, and the second %d", first, second)
+		}
+	})
+}
+
 func TestUnusedBlankConnectionsAreClosed(t *testing.T) {
 	inMesh(t, 3, nil, func(m *mesh) {
 		m.cutUntilRelayed()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/placement"
 )
 
 // relayVersion is the first protocol version whose nodes relay connections: feature level 2.
@@ -15,12 +16,29 @@ const relayVersion = 3
 // Relays implements transport.Config.Relays. Gossip probes through third nodes, so no relay leads to a
 // node that it reports dead.
 func (v *View) Relays(to id.Node) []id.Node {
-	if found, _ := v.Known(to); !found.Alive {
+	found, _ := v.Known(to)
+	if !found.Alive {
 		return nil
 	}
 	live := v.Live()
 	rand.Shuffle(len(live), func(i, j int) { live[i], live[j] = live[j], live[i] })
+	preferThirdSites(live, v.DataCenter, found.DataCenter)
 	return relaysAmong(live, to)
+}
+
+// preferThirdSites moves the nodes of two data centers to the end, because a broken link between the two cuts them off
+// too. The first relay matters most: a search prepares all connections through it.
+func preferThirdSites(nodes []gossip.Node, here, there string) {
+	if placement.SameDataCenter(here, there) {
+		return
+	}
+	rank := func(o gossip.Node) int {
+		if placement.SameDataCenter(o.DataCenter, here) || placement.SameDataCenter(o.DataCenter, there) {
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(nodes, func(a, b gossip.Node) int { return cmp.Compare(rank(a), rank(b)) })
 }
 
 // relaysAmong takes one node of each data center in turn, because links tend to fail for whole data centers.

@@ -19,3 +19,14 @@ func TestRelaysCoverEachDataCenterFirst(t *testing.T) {
 		t.Errorf("relays %v, want %v", got, want)
 	}
 }
+
+func TestFirstRelayBetweenTwoSitesIsInAThird(t *testing.T) {
+	t.Parallel()
+	for there, want := range map[string]string{"a": "abc", "b": "cab", "c": "bac"} {
+		nodes := []gossip.Node{{DataCenter: "a"}, {DataCenter: "b"}, {DataCenter: "c"}}
+		preferThirdSites(nodes, "a", there)
+		if got := nodes[0].DataCenter + nodes[1].DataCenter + nodes[2].DataCenter; got != want {
+			t.Errorf("from a to %s, the relays are in %q, want %q", there, got, want)
+		}
+	}
+}
