@@ -8,10 +8,10 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
 // defineAlteration defines a flag for each option in a.
@@ -48,7 +48,7 @@ func defineAlteration(flags *flag.FlagSet, a *nodestatus.Alteration) {
 		return nil
 	})
 	flags.Func("read-delay", "`duration` for which changes stay hidden, so that linearizable reads are local; 0 turns it off", func(text string) error {
-		d, err := time.ParseDuration(text)
+		d, err := usertext.Duration(text)
 		if err != nil {
 			return errNotDuration
 		}

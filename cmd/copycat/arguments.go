@@ -21,7 +21,7 @@ func parseFlags(flags *flag.FlagSet, args []string, data bool) error {
 	operands, output := []string{"--"}, flags.Output()
 	for len(args) > 0 {
 		flags.SetOutput(io.Discard) // the flag package would quote the argument
-		err := setting.ParseDecimal(flags, args)
+		err := setting.ParseCommandLine(flags, args)
 		switch flags.SetOutput(output); {
 		case errors.Is(err, flag.ErrHelp) && (!data || len(operands) == 1): // otherwise it may be meant as a value
 			flags.Usage()
@@ -41,10 +41,15 @@ func parseFlags(flags *flag.FlagSet, args []string, data bool) error {
 // flagError matches the errors of the flag package that are about a known flag or a plausible one. It has no types for them.
 var flagError = regexp.MustCompile(`(?s)^(?:flag provided but not defined: -([a-z][a-z-]{0,30})$|flag needs an argument: -([a-z-]+)$|invalid (?:boolean )?value ".*" for (?:flag )?-([a-z-]+): (.*))`)
 
+// nodeLocators are the flags of serve with which people try to tell another command where the node is.
+var nodeLocators = []string{"config", "dir", "host", "port", "peers"}
+
 // describeFlagError never quotes what may have been meant as an operand, which can be a secret.
 func describeFlagError(flags *flag.FlagSet, args []string, err error, data bool) string {
 	const way = "; write -- before an operand that begins with a dash"
 	switch match := flagError.FindStringSubmatch(err.Error()); {
+	case match != nil && slices.Contains(nodeLocators, match[1]):
+		return "-" + match[1] + " is a flag of copycat serve; other commands find a node by its data directory, given as DIR or in COPYCAT_DIR"
 	case match == nil, data && match[1] != "":
 		return "an argument begins with a dash, and is no flag of this command" + way
 	case match[1] != "":

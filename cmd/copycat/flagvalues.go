@@ -39,7 +39,7 @@ type sizeValue int
 // String implements flag.Value.
 func (s *sizeValue) String() string { return strconv.Itoa(int(*s)) }
 
-// Get makes setting.ParseDecimal refuse an ambiguous leading zero.
+// Get makes setting.ParseCommandLine refuse an ambiguous leading zero.
 func (s *sizeValue) Get() any { return int(*s) }
 
 // Set also reads Go's syntax for integers, such as 0x200000, as releases have.

@@ -50,6 +50,23 @@ func Span(text string) (total time.Duration, ok bool) {
 	return total, ok
 }
 
+// Duration reads what time.ParseDuration reads, or else a Span, such as 7d, with an optional minus sign.
+func Duration(text string) (time.Duration, error) {
+	d, err := time.ParseDuration(text)
+	if err == nil {
+		return d, nil
+	}
+	magnitude, negative := strings.CutPrefix(text, "-")
+	switch span, ok := Span(magnitude); {
+	case !ok:
+		return 0, err
+	case negative:
+		return -span, nil
+	default:
+		return span, nil
+	}
+}
+
 // Moment reads a time as people type it: "latest", which gives the zero time, a span before now such as 10m or
 // "2 hours ago", @ and Unix seconds, or a time of day with an optional date and zone. Without a zone, now's location
 // must agree with UTC, in which CopyCat prints all times.

@@ -50,3 +50,21 @@ func TestMomentOffersTheMachinesOwnDay(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestDurationTakesDaysBesideWhatGoReads(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	for text, want := range map[string]time.Duration{
+		"0": 0, "250us": 250 * time.Microsecond, "-1s": -time.Second, ".5h": 30 * time.Minute, "2000000h": 2000000 * time.Hour,
+		"7d": 7 * day, "1.5d": 36 * time.Hour, "1d12h": 36 * time.Hour, "2w": 14 * day, "-1d": -day, "0d": 0,
+	} {
+		if got, err := Duration(text); err != nil || got != want {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+	for _, text := range []string{"", "-", "30", "d", "1M", "1,5d", "--1d", "1d-1h", "999999d"} {
+		if got, err := Duration(text); err == nil {
+			t.Errorf("%q: %v", text, got)
+		}
+	}
+}

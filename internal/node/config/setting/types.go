@@ -59,7 +59,7 @@ func Bool(name string, to *bool, usage string) Setting {
 
 // Duration is a setting for a time with a unit.
 func Duration(name string, to *time.Duration, usage string) Setting {
-	return typed(name, to, usage, "a duration such as 30s", time.ParseDuration)
+	return typed(name, to, usage, "a duration such as 30s", usertext.Duration)
 }
 
 // Port is a setting for a port number.
@@ -90,8 +90,13 @@ func Size[T integer](name string, to *T, usage string) Setting {
 			return 0, strconv.ErrSyntax
 		}
 		n, err := humanize.ParseBytes(text)
-		if digits := strings.Replace(text, ".", "", 1); err == nil && thousands.MatchString(text) {
+		switch {
+		case err != nil:
+		case thousands.MatchString(text):
+			digits := strings.Replace(text, ".", "", 1)
 			err = usertext.Ambiguous(fmt.Sprintf("%s is ambiguous: write %s, or %d for what earlier releases read", text, digits, n))
+		case fractionOfBytes.MatchString(text):
+			err = usertext.Ambiguous(fmt.Sprintf("%s has a fraction of a byte: add a unit such as MiB or GiB, or write %d for what earlier releases read", usertext.Quote(text), n))
 		}
 		return narrow[T](n, err)
 	})
@@ -99,6 +104,10 @@ func Size[T integer](name string, to *T, usage string) Setting {
 
 // thousands matches a number whose point may separate thousands, since bytes have no fractions.
 var thousands = regexp.MustCompile(`^[1-9]\d{0,2}\.\d{3}$`)
+
+// fractionOfBytes matches a number that lacks its unit, such as 1.5. From seven digits on, the number is a
+// computed count of bytes, such as 0.8 of a memory limit, and rounding it down gives what was meant.
+var fractionOfBytes = regexp.MustCompile(`^\d{0,6}\.0*[1-9]\d*\s*[bB]?$`)
 
 // parseUint reads Go's syntax for integers, in which a leading zero means octal.
 func parseUint(text string, bits int) (uint64, error) {
@@ -131,18 +140,24 @@ func isInteger(v flag.Value) bool {
 	return false
 }
 
-// ParseDecimal is fs.Parse, except that the flag package's integers refuse a leading zero that changes their value.
-func ParseDecimal(fs *flag.FlagSet, args []string) error {
+// ParseCommandLine is fs.Parse, except that the flag package's types read text as settings do: integers refuse a
+// leading zero that changes their value, and durations also take days.
+func ParseCommandLine(fs *flag.FlagSet, args []string) error {
+	declared := map[*flag.Flag]flag.Value{}
 	fs.VisitAll(func(f *flag.Flag) {
-		if isInteger(f.Value) {
+		declared[f] = f.Value
+		switch {
+		case isInteger(f.Value):
 			f.Value = decimal{f.Value}
+		case isDuration(f.Value):
+			f.Value = withDays{f.Value}
 		}
 	})
-	defer fs.VisitAll(func(f *flag.Flag) { // the usage text depends on the types
-		if d, wrapped := f.Value.(decimal); wrapped {
-			f.Value = d.Value
+	defer func() { // the usage text depends on the types
+		for f, value := range declared {
+			f.Value = value
 		}
-	})
+	}()
 	return fs.Parse(args)
 }
 
@@ -158,6 +173,31 @@ func (d decimal) String() string {
 
 // Set implements flag.Value.
 func (d decimal) Set(text string) error { return cmp.Or(checkOctal(d.Value, text), d.Value.Set(text)) }
+
+func isDuration(v flag.Value) (is bool) {
+	if getter, ok := v.(flag.Getter); ok {
+		_, is = getter.Get().(time.Duration)
+	}
+	return is
+}
+
+type withDays struct{ flag.Value }
+
+// String implements flag.Value, also for the zero value, which the usage text asks.
+func (w withDays) String() string {
+	if w.Value == nil {
+		return "0s"
+	}
+	return w.Value.String()
+}
+
+// Set implements flag.Value.
+func (w withDays) Set(text string) error {
+	if d, err := usertext.Duration(text); err == nil {
+		text = d.String()
+	}
+	return w.Value.Set(text)
+}
 
 func narrow[T integer](n uint64, err error) (T, error) {
 	if T(n) < 0 || uint64(T(n)) != n {
