@@ -143,12 +143,13 @@ func ParseStructure(s string) (Structure, error) {
 			return Structure(b), nil
 		}
 	}
+	const remedy = "NamedID turns a name into an ID, and NewDataStructureID makes a new one"
 	if n := len(s); n != ulid.EncodedSize {
-		return Structure{}, fmt.Errorf("%w: data structure ID %q has %d characters, not the %d of a ULID: NewDataStructureID makes one", ErrMalformed, s, n, ulid.EncodedSize)
+		return Structure{}, fmt.Errorf("%w: data structure ID %q has %d characters, not the %d of a ULID: %s", ErrMalformed, s, n, ulid.EncodedSize, remedy)
 	}
 	u, err := ulid.ParseStrict(s)
 	if err != nil {
-		return Structure{}, fmt.Errorf("%w: data structure ID %q: %w", ErrMalformed, s, err)
+		return Structure{}, fmt.Errorf("%w: data structure ID %q: %w: %s", ErrMalformed, s, err, remedy)
 	}
 	return Structure(u), nil
 }

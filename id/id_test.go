@@ -27,6 +27,15 @@ func TestStructureRoundTrip(t *testing.T) {
 	}
 }
 
+func TestNameInPlaceOfAnIDIsToldAboutNamedID(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"orders", "orders-of-the-european-hub"} { // the second is as long as an ID
+		if _, err := ParseStructure(name); !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), "NamedID") {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func TestMalformed(t *testing.T) {
 	t.Parallel()
 	for _, text := range []string{"", "short", "01CFR5R4JJE9KNRAJFFEAQ2SAJX", "01CFR5R4JJE9KNRAJFFEAQ2SA!", "U1CFR5R4JJE9KNRAJFFEAQ2SAJ",
