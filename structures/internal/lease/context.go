@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 )
@@ -53,4 +54,20 @@ func (l *Lease) During(ctx context.Context) (_ context.Context, cancel func()) {
 // Settling returns the context for a release that follows work under ctx, which may have ended.
 func Settling(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), settlePatience)
+}
+
+// outlast calls wait for an operation that has ended leases with cause. That also ends ctx if it is derived from one of
+// them, although the caller has not given up. outlast then waits again as for settling, but not beyond ctx's deadline.
+func outlast(ctx context.Context, cause error, wait func(context.Context) error) error {
+	err := wait(ctx)
+	if err == nil || !errors.Is(context.Cause(ctx), cause) {
+		return err
+	}
+	settling, cancel := Settling(ctx)
+	defer cancel()
+	if deadline, ok := ctx.Deadline(); ok {
+		settling, cancel = context.WithDeadline(settling, deadline)
+		defer cancel()
+	}
+	return wait(settling)
 }

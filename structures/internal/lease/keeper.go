@@ -175,10 +175,18 @@ func (k *Keeper) err() error {
 }
 
 // Close signals the end of all leases to their owners, and then closes the handle. The end of its session releases
-// the leases that were still held.
+// the leases that were still held. ctx may be the context of one of them.
 func (k *Keeper) Close(ctx context.Context) error {
 	defer k.markClosed()
-	k.cancel(structures.ErrClosed)
+	hadEnded := ctx.Err() != nil
+	if k.cancel(structures.ErrClosed); hadEnded {
+		return k.closeHandle(ctx)
+	}
+	return outlast(ctx, structures.ErrClosed, k.closeHandle)
+}
+
+// closeHandle also waits for the releases. It may be repeated.
+func (k *Keeper) closeHandle(ctx context.Context) error {
 	if err := k.handle.Close(ctx); err != nil {
 		return err
 	}

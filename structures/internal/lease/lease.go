@@ -58,12 +58,12 @@ func (l *Lease) Err() error {
 }
 
 // End releases the lease and waits for the commit. If ctx ends first, the release continues in the
-// background. If the lease had already ended, End returns why.
+// background. If the lease had already ended, End returns why. ctx may be the lease's own context.
 func (l *Lease) End(ctx context.Context, reason Reason) error {
 	if !l.giveUp(reason) {
 		return l.Err()
 	}
-	return l.wait(ctx)
+	return outlast(ctx, structures.ErrReleased, l.wait)
 }
 
 // AwaitProposed waits until ctx ends, or the lease has ended and its release has a place among the handle's
