@@ -16,14 +16,14 @@ import (
 // This file compiles and runs the code of docs/operations/regions.md.
 
 func regionConfig(region, address string) *copycat.Config {
-	cfg := &copycat.Config{
-		CopyCatDataDir:  "/var/lib/orders",
-		Hostname:        address, // such as "10.1.0.1"
-		DataCenter:      region,  // such as "virginia"
-		Profile:         copycat.WAN,
-		PeersToContact:  []string{"10.1.0.1", "10.2.0.1", "10.3.0.1", "10.4.0.1", "10.5.0.1"},
-		BootstrapExpect: 5,
-	}
+	cfg := copycat.DefaultConfig()
+	cfg.CopyCatDataDir = "/var/lib/orders"
+	cfg.Hostname = address  // such as "10.1.0.1"
+	cfg.DataCenter = region // such as "virginia"
+	cfg.Profile = copycat.WAN
+	cfg.PeersToContact = []string{"10.1.0.1", "10.2.0.1", "10.3.0.1", "10.4.0.1", "10.5.0.1"}
+	cfg.BootstrapExpect = 5
+	cfg.Logger = slog.Default()
 	return cfg
 }
 
@@ -50,10 +50,9 @@ func TestFiveRegions(t *testing.T) {
 	const virginia, ohio, tokyo = 0, 1, 4
 	regions := []string{"virginia", "ohio", "oregon", "ireland", "tokyo"}
 	milliseconds := [][]time.Duration{{}, {12}, {65, 50}, {70, 80, 120}, {150, 135, 100, 200}}
-	configured := 0
+	addresses, configured := regionConfig("", "").PeersToContact, 0
 	configure := func(c *copycat.Config) {
-		page := regionConfig(regions[configured], c.Hostname) // the simulation has its own addresses and disks
-		c.DataCenter, c.Profile, c.Logger = page.DataCenter, page.Profile, slog.New(slog.DiscardHandler)
+		*c = *inSimulation(regionConfig(regions[configured], addresses[configured]), addresses)
 		configured++
 	}
 	copycattest.Simulate(t, len(regions), func(t *testing.T, c *copycattest.Simulation) {

@@ -24,9 +24,9 @@ func (n *Node) enterCluster(self datadir.Identity, held bool) (err error) {
 	case len(n.config.PeersToContact) == 0:
 		err = n.foundCluster(id.Cluster{})
 	case n.config.BootstrapExpect > 0:
-		err = n.foundOrJoin()
+		err = n.awaitPeers(n.foundOrJoin)
 	default:
-		err = n.joinCluster()
+		err = n.awaitPeers(n.joinCluster)
 	}
 	if err != nil {
 		return err
