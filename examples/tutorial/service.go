@@ -142,6 +142,9 @@ func serve(ctx context.Context, args []string) error {
 	if err := config.ParseFlags(flags, args); err != nil {
 		return err
 	}
+	if flags.NArg() > 0 { // as in "-create true", after which Go ignores all flags
+		return fmt.Errorf("unexpected argument %q", flags.Arg(0))
+	}
 	cc, err := copycat.NewCopyCatContext(ctx, config)
 	if err != nil {
 		return err

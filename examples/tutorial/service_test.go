@@ -134,6 +134,15 @@ func TestServeArchivesUntilItStops(t *testing.T) {
 	}
 }
 
+func TestServeRefusesAStrayArgument(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // no node starts, even if the arguments pass
+	err := serve(ctx, []string{"-create", "true", "-dir", t.TempDir(), "-cluster-key-file", "k"})
+	if err == nil || err.Error() != `unexpected argument "true"` {
+		t.Errorf("serve has returned %v", err)
+	}
+}
+
 func TestRedirectSaysHowToEscapeTheKey(t *testing.T) {
 	w := httptest.NewRecorder()
 	new(service).routes(nil).ServeHTTP(w, httptest.NewRequest(http.MethodPut, "/keys/a//b", nil))
