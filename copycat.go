@@ -3,35 +3,28 @@
 // subscribers of the structure in one order and exactly once, after a majority has them on disk. Each
 // structure is a Raft group of its own, and there is no server to run.
 //
+// New users should begin with docs/guide/getting-started.md, which runs one program as one node and then as three.
+//
 // # Starting a node
 //
 // [NewCopyCat] starts a node from a [Config], usually one per program, each with its own data directory.
-// Begin with [DefaultConfig], or read flags and the environment with [Config.ParseFlags].
+// Begin with [DefaultConfig], because a Config literal has random ports, at which peers do not look for the node.
+// [Config.ParseFlags] reads flags and the environment.
 // [CopyCat.Shutdown] stops the node for a restart, and [CopyCat.Leave] removes it from the cluster.
 //
 // # Replicating data
 //
 // The first subscriber creates a structure. [NamedID] gives all programs the same ID for a name.
-// Choose the first of these that fits:
+// There are four ways to replicate it:
 //
+//   - [CopyCat.SubscribeToDataStructure] exchanges changes as bytes over channels. [SubscribeToDataStructureWith] adds
+//     a handle that waits for writes and for current reads, and serves programs that only write.
 //   - The ready-made structures below [github.com/copycat-replication/copycat/structures] need no
 //     replication code: a map, a sharded store, a lock, a leader election, a membership group, a
 //     queue, an event log and a single value.
 //   - [TypedMachine] replicates a Go value of your own, given one function that applies a change.
 //   - A [StateMachine], passed to [SubscribeWith], controls its own encoding and streams its snapshots. It can
 //     add timers ([TimerHandler]), sessions ([SessionObserver]), events ([Feed]) and its own storage ([Durable]).
-//   - [CopyCat.SubscribeToDataStructure] exchanges changes as bytes over channels. [SubscribeToDataStructureWith] adds
-//     a handle that waits for writes and for current reads, and serves programs that only write.
-//
-// A replicated counter:
-//
-//	counter, err := copycat.TypedMachine[int, int, int]{
-//		Apply: func(sum *int, add int, _ copycat.Commit) int { *sum += add; return *sum },
-//	}.Subscribe(ctx, cc, copycat.NamedID("visits"))
-//	if err != nil {
-//		return err
-//	}
-//	sum, err := counter.Propose(ctx, 1)
 //
 // A promotion, a recovery or an undo ends subscriptions. A long-running program opens them through [KeepOpen].
 //

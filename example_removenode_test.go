@@ -13,10 +13,14 @@ func ExampleRemoveNode() {
 	var cc copycat.CopyCat // any running node
 	ctx := context.Background()
 
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute)
 	defer cancel()
 	err := copycat.RemoveNode(ctx, cc, "storage-2")
-	if errors.Is(err, copycat.ErrNodeAlive) {
-		log.Print("the node runs, or gossip has yet to notice its crash")
+	for errors.Is(err, copycat.ErrNodeAlive) && ctx.Err() == nil { // gossip may not have noticed the crash yet
+		time.Sleep(time.Second)
+		err = copycat.RemoveNode(ctx, cc, "storage-2")
+	}
+	if err != nil {
+		log.Print(err)
 	}
 }

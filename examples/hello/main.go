@@ -12,9 +12,13 @@ import (
 )
 
 func main() {
-	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	// A node without peers starts a one-node cluster.
-	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: "copy-cat-db", Logger: logger})
+	config := copycat.DefaultConfig()
+	config.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	meow(config)
+}
+
+func meow(config *copycat.Config) {
+	cc, err := copycat.NewCopyCat(config) // without peers, a one-node cluster
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -3,6 +3,8 @@ package main
 import (
 	"os"
 	"testing"
+
+	"github.com/copycat-replication/copycat"
 )
 
 // TestEachRunAppends checks that the second run starts from what the first one stored.
@@ -17,8 +19,10 @@ func TestEachRunAppends(t *testing.T) {
 	os.Stdout = out
 	defer func() { os.Stdout = stdout }()
 
-	main()
-	main()
+	config := copycat.DefaultConfig()
+	config.CopyCatPort, config.GossipPort = 0, 0 // the manual's script runs main, in a network of its own
+	meow(config)
+	meow(config)
 
 	got, err := os.ReadFile("stdout")
 	if want := "meow \nmeow meow \n"; err != nil || string(got) != want {

@@ -20,8 +20,11 @@ func main() {
 	dir, err := os.MkdirTemp("", "tutorial")
 	check(err)
 	defer func() { check(os.RemoveAll(dir)) }()
-	logger := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Logger: logger})
+	config := copycat.DefaultConfig()
+	config.CopyCatDataDir = dir
+	config.CopyCatPort, config.GossipPort = 0, 0 // random ports, because no peer dials this node
+	config.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	cc, err := copycat.NewCopyCat(config)
 	check(err)
 	defer cc.Shutdown()
 

@@ -21,7 +21,6 @@ import (
 )
 
 var (
-	goBlock       = regexp.MustCompile("(?s)```go\n(.*?)```")
 	copiedFile    = regexp.MustCompile(`Copy \[(\S+)\]\(\.\./\.\./examples/tutorial/`)
 	inlineCommand = regexp.MustCompile("`(go [^`]+)`")
 	printedLine   = regexp.MustCompile(`(?m)^    (.*\n)`)
@@ -90,10 +89,9 @@ func TestPageWorksInAnEmptyModule(t *testing.T) {
 		t.Fatalf("the page has %d steps, and this test follows 8", len(r.steps)-1)
 	}
 	r.follow(0)
-	r.shell(strings.Replace(moduleEdit.FindString(r.read("../../README.md")), "../copycat", strconv.Quote(clone), 1))
+	r.shell(strings.Replace(moduleEdit.FindString(r.read("../../docs/guide/getting-started.md")), "../copycat", strconv.Quote(clone), 1))
 
-	r.write("store.go", strings.Join(firstGroups(goBlock, strings.Join(r.steps[1:6], "")), "\n"))
-	r.write("main.go", firstGroups(goBlock, r.steps[6])[0])
+	r.follow(1)
 	if got, want := r.follow(6), strings.Join(firstGroups(printedLine, r.steps[6]), ""); got != want {
 		t.Errorf("step 6 prints %q, want %q", got, want)
 	}
@@ -103,8 +101,6 @@ func TestPageWorksInAnEmptyModule(t *testing.T) {
 		}
 	}
 	expectTests(7)
-	_, newMain, _ := strings.Cut(r.steps[8], "replace `main.go` with this")
-	r.write("main.go", firstGroups(goBlock, newMain)[0])
 	expectTests(8)
 	startTogether(t, filepath.Join(r.dir, "store"))
 }

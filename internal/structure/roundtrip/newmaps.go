@@ -43,5 +43,5 @@ func warnOfNewMap(log *slog.Logger, field string) {
 		"give a new map no entries in Initial, and set them with a change; "+
 		"if Apply rebuilds a new map when it is nil, leave it out of Initial; "+
 		"once changes have used the map, an edit of its entries in Initial rewrites history on replay; "+
-		"if CopyCat 0.10 or earlier applied those changes, this replay may drop some: see docs/reference/releases.md", "field", field)
+		"if CopyCat 0.10 or earlier applied those changes, this replay may drop some: see changelog/upgrading.md", "field", field)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
-// edit is what a user changes in the program for the upgrade. See docs/reference/releases.md.
+// edit is what a user changes in the program for the upgrade. See changelog/upgrading.md.
 type edit string
 
 const (

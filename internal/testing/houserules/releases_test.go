@@ -18,13 +18,13 @@ func TestListsOfReleasesAgree(t *testing.T) {
 	if len(lines) != len(released.All) {
 		t.Errorf("releases.txt has %d entries, of which %d are well-formed", len(lines), len(released.All))
 	}
-	manual, version := readFile(t, "docs/reference/releases.md"), readFile(t, "internal/sys/release/release.go")
+	manual, version := readFile(t, "changelog/upgrading.md"), readFile(t, "internal/sys/release/release.go")
 	for _, r := range released.All {
 		if !strings.HasPrefix(r.Commit, r.Short) {
 			t.Errorf("release %s: %s does not abbreviate %s", r.Number, r.Short, r.Commit)
 		}
 		if row := fmt.Sprintf("| %s | `%s` | %d |", r.Number, r.Short, r.Level); !strings.Contains(manual, row) {
-			t.Errorf("docs/reference/releases.md lacks the row %q", row)
+			t.Errorf("changelog/upgrading.md lacks the row %q", row)
 		}
 		if strings.Contains(version, `"`+r.Number+`-dev"`) {
 			t.Errorf("internal/sys/release says that release %s is still to come", r.Number)

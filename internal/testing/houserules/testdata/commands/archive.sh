@@ -20,14 +20,14 @@ shown archive-restore <tmp/output
 {{/* The cluster is not ten minutes old, and the error says which moments there are. */}}
 if copycat restore -at 10m -verify history 2>tmp/refusal; then exit 1; fi
 grep -E '20[0-9-]+T[0-9:.]+Z' tmp/refusal
-{{/* The README's command, on this archive and for a time that it covers. */}}
-readme=$(cat <<'END'
-{{doc "README.md" "copycat restore"}}
+{{/* The undo, on this archive and for a time that it covers. */}}
+undo=$(cat <<'END'
+{{doc $page "-at 10m"}}
 END
 )
-readme=${readme/10m/latest}
+undo=${undo/10m/latest}
 ln -s ../app lib/app
-echo orders | eval "${readme/s3:\/\/bucket\/app/history}"
+echo orders | eval "${undo/s3:\/\/bucket\/app/history}"
 copycat keys app orders
 
 kill $node

@@ -1,12 +1,16 @@
 {{$page := "README.md"}}
 in_clone {{doc $page "go run ./examples/distmap"}}
+{{/* The program keeps its data in the working directory, so it runs here instead of in the clone. */}}
+for want in 'meow ' 'meow meow '; do
+	test "$(GOFLAGS="${GOFLAGS-} '-exec=env -C $PWD'" in_clone {{doc $page "examples/hello"}})" = "$want"
+done
 
 {{/* The program is built into this directory instead of the clone. */}}
 GOFLAGS="${GOFLAGS-} -o=$PWD/distmap" in_clone {{doc $page "go build"}}
 {{doc $page "-node a"}}
-first=$!
 {{doc $page "-node b"}}
 {{doc $page "-node c"}}
+last=$!
 for port in 8001 8002 8003; do await curl -fsS localhost:$port/keys; done
 {{doc $page "curl -X PUT"}} --fail
 has() { test "$({{doc $page "consistent=true"}})" = "$1"; }
@@ -15,6 +19,15 @@ curl -fsS localhost:8002/admin/ >/dev/null
 
 three_voters() { test "$(copycat status distmap-b | grep -c ' 3/3 ')" = 2; }
 await three_voters
-kill -9 $first
+kill -9 $last
 await curl -fsS -X PUT -d purr localhost:8002/keys/cat
-await has purr
+test "$(curl -fsS 'localhost:8001/keys/cat?consistent=true')" = purr
+
+{{/* The README goes on in the same shell, while the hashmap's processes still hold their ports. */}}
+(export GOBIN=$PWD/bin && cd "$ROOT" && {{doc $page "go install"}})
+PATH=$PWD/bin:$PATH
+{{doc $page "copycat serve"}}
+{{doc $page "copycat wait"}}
+{{doc $page "copycat create"}}
+{{doc $page "copycat put"}}
+test "$({{doc $page "copycat get"}})" = blue

@@ -1,10 +1,12 @@
 # online
 ln -s "$ROOT" copycat
-mkdir app && cd app
-go mod init example.com/app
-cp "$ROOT/examples/hello/main.go" .
-{{doc "README.md" "go mod edit"}}
-{{doc "README.md" "go mod tidy"}}
+mkdir ticks && cd ticks
+program_of docs/guide/getting-started.md >main.go
+{{doc "docs/guide/getting-started.md" "go mod init"}}
+{{doc "docs/guide/getting-started.md" "go mod edit"}}
+{{doc "docs/guide/getting-started.md" "go mod tidy"}}
+{{doc "docs/guide/getting-started.md" "go build"}}
+test -x ticks
 go vet .
 
 {{doc "docs/reference/cli.md" "go mod edit"}}

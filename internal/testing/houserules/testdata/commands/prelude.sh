@@ -21,3 +21,6 @@ shown() { tee "$top/shown/$1"; }
 prints() {
 	"${@:3}" >"$top/tmp/output" && test "$(grep -cE "$2" "$top/tmp/output")" = "$1"
 }
+
+# program_of PAGE: prints the Go block of a page that has only one.
+program_of() { sed -n '/^```go$/,/^```$/{//!p}' "$ROOT/$1"; }
