@@ -199,3 +199,24 @@ func TestKeysBesideAReleaseThatReportsNone(t *testing.T) {
 	s.Peers[2].Report.HasKeys, s.Peers[2].Report.Replicas[0].Keys = true, []uint32{1, 2}
 	want("the cluster needs key 1")
 }
+
+func TestCatalogWithThreeVotersAsksForNoNodes(t *testing.T) {
+	for _, test := range []struct {
+		voters, waits    string
+		isCatalog, shown bool
+	}{
+		{"a1 b1 c1", "3 of 5 desired voters: too few nodes", true, false},
+		{"a1 b1 c1", "3 of 5 desired voters: too few nodes", false, true},
+		{"a1 b1 c1", "no node can take its place", true, true},
+		{"a1", "1 of 5 desired voters: too few nodes", true, true},
+	} {
+		s := survey(test.voters, "", "d1")
+		if s.Peers[0].Report.Replicas[0].Waits = test.waits; !test.isCatalog {
+			s.Catalog = id.Structure{1}
+		}
+		isShown := func(g Structure) bool { return g.Waits == test.waits }
+		if got := Merge(s).Select(Query{Limit: 9}, namedID).Structures; slices.ContainsFunc(got, isShown) != test.shown {
+			t.Errorf("%+v: got %+v", test, got)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/majority"
+	"github.com/copycat-replication/copycat/internal/text/reason"
 )
 
 // structures lists the structures of all sources, the worst first.
@@ -81,6 +82,9 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 		Members: append([]Member{}, view.Members...), Commits: view.Commits, Quiesced: view.Quiesced, Waits: view.Waits,
 	}
 	s.Bytes, s.NoStandby, s.VoterDataCenters = view.Bytes, view.NoStandby, view.VoterDataCenters
+	if s.Catalog && countVoters(view.Members) >= 3 && reason.CodeOf(s.Waits) == reason.TooFewNodes {
+		s.Waits = "" // the catalog asks for five voters, but three are enough
+	}
 	s.StandbyMissing = view.Paired && !m.spansSites(view.Members)
 	if view.Paired && !s.StandbyMissing {
 		s.StandbyLag = new(view.StandbyLag.Seconds())
@@ -118,7 +122,7 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 		s.State = NoLeader
 	case slices.ContainsFunc(s.Members, func(v Member) bool { return v.Down && (v.Voter || v.Outgoing) }):
 		s.State = Degraded
-	case s.StandbyMissing && hasOneVoter(s.Members):
+	case s.StandbyMissing && countVoters(s.Members) == 1:
 		s.State = Degraded
 	default:
 		s.State = Available
@@ -139,14 +143,13 @@ func (m *merger) spansSites(members []Member) bool {
 	return len(sites) > 1
 }
 
-func hasOneVoter(members []Member) bool {
-	voters := 0
+func countVoters(members []Member) (voters int) {
 	for _, m := range members {
 		if m.Voter {
 			voters++
 		}
 	}
-	return voters == 1
+	return voters
 }
 
 // dependencies returns the data centers without which the members have no quorum.
