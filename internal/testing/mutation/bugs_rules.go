@@ -310,4 +310,34 @@ var ruleBugs = []bug{
 		edits: []edit{{replica + "/step.go", `g.leader.rebalancer.OnOtherLeader()`, ``}},
 		units: []string{replica}, test: "TestLossyLeaderStaysWhenLeadershipHasComeBack",
 	},
+	{
+		name:  "early expiry: monitor after the replica's end",
+		why:   "a removed replica has its owners pinged forever",
+		edits: []edit{{replica + "/earlyexpiry.go", `g.timing.early.setWatch(g, liveness.OwnerWatch{})`, ``}},
+		units: []string{replica}, test: "TestReplicaThatEndsMonitorsNobody",
+	},
+	{
+		name:  "invitation: producing is no progress",
+		why:   "a slow producer counts as stalled",
+		edits: []edit{{replica + "/invitation.go", `isDelayed || s.port.IsProducing() || `, `isDelayed || `}},
+		units: []string{replica}, test: "TestSlowProducerIsAwaited",
+	},
+	{
+		name:  "snapshot: ignore a verdict on its producer",
+		why:   "an outvoted copy's snapshot is adopted",
+		edits: []edit{{replica + "/snapshot.go", `g.sessions.isAccused(g.state, r.Ref)`, `false`}},
+		units: []string{replica}, test: "TestSnapshotOfACopyThatIsOutvotedMeanwhileIsDropped",
+	},
+	{
+		name:  "TakeSnapshot: demand an upgrade at once",
+		why:   "the catalog may know a holder that needs none",
+		edits: []edit{{engine + "/takesnapshot/takesnapshot.go", ` && !isFirst && `, ` && (!isFirst || true) && `}},
+		units: []string{engine + "/takesnapshot"}, test: "TestCatalogIsAskedBeforeAnUpgradeIsDemanded",
+	},
+	{
+		name:  "TakeSnapshot: count patience from the first invitation",
+		why:   "one failed RPC abandons a slow producer",
+		edits: []edit{{engine + "/takesnapshot/invite.go", `servedAt = now`, ``}},
+		units: []string{engine + "/takesnapshot"}, test: "TestSlowProducerOutlastsAFailedRPC",
+	},
 }

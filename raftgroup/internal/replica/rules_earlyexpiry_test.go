@@ -102,6 +102,26 @@ func TestNewLeaderHasWatchedTheOwner(t *testing.T) {
 	s.expectExpiry(2 * sceneTick)
 }
 
+func TestReplicaThatEndsMonitorsNobody(t *testing.T) {
+	t.Parallel()
+	for name, end := range map[string]func(*Replica){
+		"removed": func(g *Replica) { g.takeOffline(false) },
+		"failed":  func(g *Replica) { g.fail(io.ErrUnexpectedEOF) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newOwnerScene(t)
+			host := s.replica(2).host
+			if len(host.owners.GroupsOf(s.node(4).id)) == 0 {
+				t.Fatal("the voter does not monitor the owner")
+			}
+			s.must(s.inStep(s.node(2), end))
+			if monitored := host.owners.Monitored(); len(monitored) > 0 {
+				t.Errorf("%v are still monitored", monitored)
+			}
+		})
+	}
+}
+
 func TestOldRefusalExpiresNothing(t *testing.T) {
 	t.Parallel()
 	s := newOwnerScene(t)

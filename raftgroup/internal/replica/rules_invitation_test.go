@@ -208,6 +208,34 @@ func TestSubscriberThatTakesChangesIsAwaited(t *testing.T) {
 	s.expectHeld(2)
 }
 
+func TestSlowProducerIsAwaited(t *testing.T) {
+	t.Parallel()
+	s := newInvitationScene(t)
+	s.expectPatience(time.Second)
+	s.subscriber(2).whileProviding = func() { s.expectPatience(stallLimit + 2*time.Second) }
+	s.expectHeld(1)
+}
+
+// The producer has no digest for the snapshot, as when the snapshot's round of digests has closed meanwhile.
+func TestSnapshotOfACopyThatIsOutvotedMeanwhileIsDropped(t *testing.T) {
+	t.Parallel()
+	for digests, commits := range map[string]uint64{"aaa": 1, "aba": 0} {
+		t.Run(digests, func(t *testing.T) {
+			s := newInvitationScene(t)
+			s.vote(0, "") // raises the feature level, which takes longer than an invitation lasts
+			s.expectPatience(time.Second)
+			s.subscriber(2).whileProviding = func() {
+				s.write(1, "second")
+				s.vote(s.replica(1).lastIndex, digests)
+				s.must(s.inStep(s.node(2), func(g *Replica) { // as voteDigests does for a producer with digests of later rounds
+					g.sessions.bySession[s.session(2)].voter.Follow(s.session(2), g.state)
+				}))
+			}
+			s.expectHeld(commits)
+		})
+	}
+}
+
 func TestSuspectCopyIsNotInvited(t *testing.T) {
 	t.Parallel()
 	for name, digests := range map[string]string{"outvoted": "aba", "tied": "ab"} {

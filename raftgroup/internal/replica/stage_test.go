@@ -79,6 +79,8 @@ type player struct {
 	words []string
 	asked bool // its provider was called
 	fails bool // its provider fails
+
+	whileProviding func() // lets the story go on during a call of its provider; may be nil
 }
 
 // parcel is a message between two nodes.

@@ -44,6 +44,9 @@ func (tl *teller) subscribe(t testing.TB, d *datadriven.TestData, name string) e
 
 func (p *player) provide() ([]byte, error) {
 	p.asked = true
+	if p.whileProviding != nil {
+		p.whileProviding()
+	}
 	if p.fails {
 		return nil, errors.New("the provider has a bad day")
 	}
