@@ -50,3 +50,15 @@ package archive
 // bounds. Polls also carry the lag, the last failure and the last hour's events, so every node can report them, and the
 // lag grows when polls stop. While one archive is polled, a silent one warns only if its archiver's node is down, so
 // changing stores needs no command.
+
+// Where the rules about time, timelines and retention are, with their reasons:
+//
+//   - clock.go: the cluster's clock, and how a step back ends a timeline with an empty, sealed round.
+//   - descent.go and choose.go: which clusters one was restored from, and which timeline a restore takes.
+//   - succession.go and ambiguity.go: whether a restored cluster has replaced its ancestor, judged by each structure's
+//     count of commits.
+//   - retention.go: what is deleted. No single interval between checkpoints is trusted, so a cluster that runs only
+//     briefly each day keeps nine days instead of seven.
+//   - identity.go and upkeep.go: the checks that the store is the same, and still has its objects.
+//   - sharded.go: the order in which a round reads a growing store. Stores are recognized by their labels in the
+//     catalog. Without them, the restore refuses a moment that lacks keys.

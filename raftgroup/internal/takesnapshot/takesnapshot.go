@@ -8,6 +8,24 @@
 // or a stub. An invitation is an entry without effect, which the subscriber's own replica proposes, and which only
 // that subscriber serves while the caller waits. So it needs nothing of the leader, and no feature level.
 // Step 3 uses only RPCs that earlier releases answer.
+//
+// Session events and timers do not count as changes in step 1, and a disputed snapshot does not count in step 2.
+//
+// An invitation is a SnapshotRequest without a session, which older releases ignore. Every copy takes its digest and
+// saves its position at that entry. The invited subscriber produces the snapshot only if a caller has polled its replica
+// within the last two seconds. A production that has begun is completed. The announcement and the transfers are the
+// usual ones, and the snapshot is never optional.
+//
+// Only the digests of the last four requests or invitations are kept. A snapshot that is finished later is discarded if
+// its producer has disagreed with other copies meanwhile. For this call, a disputed snapshot stays disputed until
+// another one replaces it.
+//
+// An incomplete copy refuses, and so does a producer whose result is empty and that has never shown bytes. A subscriber
+// is passed over after 10 s in which it has neither taken a change nor worked on a snapshot, or in which its node has
+// not answered.
+//
+// In step 3, the caller gives up on a node that is down, or that has not answered for 10 s. It gives up on the others
+// when none has received a byte of any snapshot for 10 s, or for 30 s if one is about to fetch.
 package takesnapshot
 
 import (

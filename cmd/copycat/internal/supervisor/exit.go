@@ -1,4 +1,7 @@
 // Package supervisor runs the command of copycat lock, and on Linux signals and awaits all its descendants too.
+//
+// Each process gets a signal once, with two exceptions. If pkill -f matches both copycat and a descendant whose command
+// line differs from the command's, that descendant gets the signal twice. During its first second, so does the command.
 package supervisor
 
 import (
