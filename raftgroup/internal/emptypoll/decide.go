@@ -44,7 +44,7 @@ type Facts struct {
 	Others     []Subscriber // those that are most likely to have the state first
 	Last       Content      // of the last snapshot
 	LastIndex  uint64       // of the last snapshot
-	LogBytes   int64        // after the last snapshot
+	LogBytes   int64        // after the last snapshot, with at most 64 MiB from before the request
 	DiskShort  bool         // on this node
 	HasState   bool         // a copy with state has declined this snapshot
 	// Urgent says that the snapshot frees the space of deleted data, or retires a key. It does not wait for subscribers

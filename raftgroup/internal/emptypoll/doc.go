@@ -23,6 +23,7 @@
 //
 // The wait ends at 512 MiB of log, when the disk is short, or an hour after the first result that was held back. A later exit does not
 // renew that hour, except that of a subscriber which has left a poll unanswered. A subscriber without a provider never counts.
+// At most 64 MiB of the log from before the request count, so at least 448 MiB remain for a state of any size.
 // The wait has no limit once an incomplete copy has declined the snapshot, because the empty result is then certainly wrong.
 //
 // The answers travel in the log, but are not part of the applied state. A replica that has missed some asks again.

@@ -368,6 +368,9 @@ func (s *State) isLogLong(factor uint64) bool {
 		entries >= max(2*min(s.Options.SnapshotEntries, 1<<62), minLogDue)
 }
 
+// SmallState is the size up to which the defaults suit a state, and no limit grows with it.
+const SmallState = 32 << 20
+
 // maxPostponedLog bounds the log for which a busy group postpones a snapshot.
 const maxPostponedLog = maxLogBehind / 2
 
@@ -377,7 +380,7 @@ const maxPostponedLog = maxLogBehind / 2
 func (s *State) MayPostponeSnapshot(size int64) bool {
 	byDefault := s.Options.SnapshotEntries == defaults.SnapshotEntries && s.Options.SnapshotBytes == defaults.SnapshotBytes
 	urgent := s.IsSnapshotDisputed() || s.IsRotationPending()
-	if !byDefault || urgent || size < int64(defaults.SnapshotBytes/2) {
+	if !byDefault || urgent || size < SmallState {
 		return false
 	}
 	return s.StoredBytes()-size < min(2*size, maxPostponedLog)
@@ -402,6 +405,12 @@ func (s *State) logged() uint64 {
 	last := &s.Announced
 	return s.bytes - last.bytes + 4*(s.Commits-last.Ref.Commits) + (s.Index-last.Ref.Index)*batchHeaderSize
 }
+
+// LogSinceSnapshot estimates the log after the last snapshot.
+func (s *State) LogSinceSnapshot() int64 { return int64(s.logged()) }
+
+// BytesSinceRequest returns the size of the changes after the pending snapshot request, which must exist.
+func (s *State) BytesSinceRequest() int64 { return int64(s.bytes - s.Request.bytes) }
 
 // StoredBytes estimates the last snapshot and the log after it.
 func (s *State) StoredBytes() int64 { return s.Announced.Ref.Size + int64(s.logged()) }

@@ -27,7 +27,8 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 			d.requests.Failed(r.Index)
 		}
 		// This node knows how long its own producer was paced. For another node, that is guessed from the last snapshot.
-		patience.Paced = max(time.Duration(g.files.Paced.Load()), g.host.Files.WriteTime(g.snaps.Held().Size))
+		patience.Paced = max(time.Duration(g.files.Paced.Load()), g.host.Files.WriteTime(g.state.Announced.Ref.Size))
+		patience.Extra = snapkeeper.ExtraProducerTime(g.snapshotFacts())
 		if g.store.refusals.IsRefused(g.state) {
 			if at, ok := d.nextRound(g, nodes); !ok || g.now.Before(at) {
 				return

@@ -11,6 +11,7 @@
 //   - made.go: announcing a snapshot that was made here. Packages emptypoll and digestvote can hold it back.
 //   - requests.go and producer.go: when a leader requests a snapshot, and from which session.
 //   - refusals.go and lastresort.go: which session is asked after a refusal, and when an incomplete copy must produce the snapshot.
+//   - budget.go: how the waits for a producer grow with the size of the state.
 //   - reclaim.go: when a subscriber's replica requests one itself, and when a busy group postpones one.
 //   - empties.go: what the log says of subscribers without state.
 //

@@ -9,6 +9,10 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
+// heldBackWarning is the log, as waitedLog counts it, from which an empty snapshot that is held back is reported. That is
+// half of its budget. The log of a large state would be overdue only after the wait has ended.
+const heldBackWarning = 256 << 20
+
 var (
 	errNoProducer = errors.New("the log has grown far past its snapshot threshold, because no subscriber with a copy runs")
 	errHeldBack   = errors.New("the log has grown far past its snapshot threshold, because an empty snapshot is held back for a subscriber that may have the state")
@@ -69,11 +73,12 @@ func (es *Empties) Announced(o *grouplog.Outcome, held uint64) []id.Node {
 func (es *Empties) Answered(session uint64) (answer, poll uint64) { return es.tally.Answered(session) }
 
 // WhyUncompacted returns api.GroupStatus.Uncompacted.
-func (es *Empties) WhyUncompacted(st *grouplog.State) error {
+func (es *Empties) WhyUncompacted(st *grouplog.State, rs Refusals) error {
+	isOverdue := st.IsSnapshotOverdue()
 	switch {
-	case !st.IsSnapshotOverdue():
-	case !st.Sessions.HasProducer():
+	case isOverdue && !st.Sessions.HasProducer():
 		return errNoProducer
+	case !isOverdue && rs.search.waitedLog(st) < heldBackWarning:
 	case es.tally.HasHeld(st.Announced.Ref.Index):
 		return errHeldBack
 	}

@@ -32,11 +32,11 @@ func TestStatusSaysWhyTheLogIsLong(t *testing.T) {
 	s := newScript(t, "aaa", 1)
 	s.request(1)
 	s.answerEmpty(1)
-	s.check(s.empties.WhyUncompacted(s.state()) == nil, "a short log needs no reason")
+	s.check(s.empties.WhyUncompacted(s.state(), s.refusals) == nil, "a short log needs no reason")
 	s.writeLog(512 * mib)
-	s.check(errors.Is(s.empties.WhyUncompacted(s.state()), errHeldBack), "the reason is the empty snapshot")
+	s.check(errors.Is(s.empties.WhyUncompacted(s.state(), s.refusals), errHeldBack), "the reason is the empty snapshot")
 	for session := range uint64(3) {
 		s.unsubscribe(session + 1)
 	}
-	s.check(errors.Is(s.empties.WhyUncompacted(s.state()), errNoProducer), "the reason is that nobody subscribes")
+	s.check(errors.Is(s.empties.WhyUncompacted(s.state(), s.refusals), errNoProducer), "the reason is that nobody subscribes")
 }

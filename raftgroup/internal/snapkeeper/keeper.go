@@ -196,10 +196,13 @@ func (k *Keeper) DropPrevious() []Action {
 	return []Action{FreeSpace}
 }
 
-// makeRoom drops the previous snapshot if the next one, of a size or a quarter more, would not fit beside it.
+// makeRoom drops the previous snapshot if the next one, of about a size, would not fit beside it.
 // Without the next snapshot, the log would fill the disk permanently.
 func (e *event) makeRoom(size int64) {
-	if !e.Disk.HasRoom(uint64(size + size/4)) {
+	if !e.Disk.HasRoom(spaceForNext(size)) {
 		e.do(e.DropPrevious()...)
 	}
 }
+
+// spaceForNext returns the disk space for the successor of a snapshot of a size, which may have grown by a quarter.
+func spaceForNext(size int64) uint64 { return uint64(size + size/4) }

@@ -12,14 +12,16 @@ import (
 // that may have the whole state is left to ask.
 
 const (
-	// declineLogLimit is the size of the log that puts a group under pressure.
+	// declineLogLimit is the size of the log that puts a group under pressure, as waitedLog counts it.
 	declineLogLimit = 512 << 20
 	// negligibleBytes is the size of a snapshot and log below which a short disk puts no pressure on a group.
 	negligibleBytes = 1 << 20
 	// answerTime is how long a subscriber that does not answer keeps the others from being asked before the last resort.
+	// A large state adds its productionTime.
 	answerTime = 30 * time.Second
 	// silenceLimit is how long the last resort waits for all subscribers together. A limit for each session would begin
-	// anew with each restart of a process that crashes before it answers.
+	// anew with each restart of a process that crashes before it answers. A large state adds its productionTime
+	// twice, because a subscriber that returns loads the state before it writes it.
 	silenceLimit = 10 * time.Minute
 )
 
@@ -74,7 +76,7 @@ func (rs *Refusals) IsLastResort(index uint64) bool {
 // isPressed reports whether the group cannot continue without a snapshot.
 func (s *search) isPressed(f Facts, c Candidates) bool {
 	st := f.State
-	if s.round.required || st.IsRotationPending() || st.StoredBytes()-st.Announced.Ref.Size >= declineLogLimit {
+	if s.round.required || st.IsRotationPending() || s.isLogTooLong(f) {
 		return true
 	}
 	if st.StoredBytes() < negligibleBytes {
@@ -83,6 +85,15 @@ func (s *search) isPressed(f Facts, c Candidates) bool {
 	// A subscriber whose own disk is full may have the whole state, and the group continues without its node.
 	holdsState := func(session *grouplog.Session) bool { return c.IsFull(session.Node) && s.mayHaveState(session.ID, c) }
 	return (f.Shortage || f.isDiskShort()) && !slices.ContainsFunc(trustedSessions(st), holdsState)
+}
+
+// isLogTooLong reports whether the log has used up its budget. The log from before the request counts in full when the
+// disk is about to lose the space for the next snapshot, without which nothing would ever compact the log.
+func (s *search) isLogTooLong(f Facts) bool {
+	if f.State.LogSinceSnapshot() < declineLogLimit {
+		return false
+	}
+	return s.waitedLog(f.State) >= declineLogLimit || !f.Disk.HasRoom(spaceForNext(f.State.Announced.Ref.Size)+emptyWaitSpace)
 }
 
 func (s *search) mayHaveState(session uint64, c Candidates) bool {
@@ -95,7 +106,7 @@ func (s *search) needsLastResort(f Facts, c Candidates, sessions []*grouplog.Ses
 	if s.pressedAt == 0 || !s.isPressed(f, c) {
 		return false
 	}
-	return s.wait.total >= silenceLimit || !slices.ContainsFunc(sessions, func(session *grouplog.Session) bool {
+	return s.wait.total >= silenceLimit+2*productionTime(f.State) || !slices.ContainsFunc(sessions, func(session *grouplog.Session) bool {
 		r := s.sessions[session.ID]
 		return s.mayHaveState(session.ID, c) && r.refused < max(s.pressedAt, r.asked)
 	})

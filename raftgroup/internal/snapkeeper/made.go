@@ -176,7 +176,7 @@ func (e *event) confirmEmpty(r *Review) bool {
 		LastIndex:  last.Index,
 		HasState:   e.Refusals.wasDeclined(),
 		Urgent:     e.State.IsRotationPending() || r.ReportsSize,
-		LogBytes:   e.State.StoredBytes() - last.Size,
+		LogBytes:   e.Refusals.search.waitedLog(e.State),
 		DiskShort:  e.isDiskShort(),
 	})
 	switch action {

@@ -87,8 +87,9 @@ func TestEmptySnapshotStopsWaitingForAbsentSubscribers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t, "aaa", 1)
 			last, review := s.holdShared(), Review{Empties: &s.empties}
-			s.writeLog(508 * mib)
+			s.writeLog(64 * mib)
 			s.keeper.Made(s.facts(), Product{Ref: s.request(1), EmptyAfter: &LastSnapshot{Index: last.Index}})
+			s.writeLog(444 * mib)
 			s.expect(s.keeper.Review(s.facts(), review), "")
 			end(s, &review)
 			s.expect(s.keeper.Review(s.facts(), review), "announce B as empty")

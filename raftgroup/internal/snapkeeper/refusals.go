@@ -31,6 +31,7 @@ type search struct {
 	lastResort uint64                  // index of the newest request of that kind
 	pressedAt  uint64                  // the first index after this replica noticed the pressure; 0: there is none
 	wait       wait
+	budget     logBudget
 	changedAt  time.Time // when the last request or refusal was applied
 	dueSince   time.Time // when Continue has first found a request to propose since then
 	proposedAt time.Time // when Continue has proposed a request since then
@@ -57,9 +58,10 @@ func (rs *Refusals) Requested(st *grouplog.State, o *grouplog.Outcome, now time.
 		return
 	}
 	if rs.search == nil {
-		rs.search = &search{sessions: make(map[uint64]response)}
+		rs.search = &search{sessions: make(map[uint64]response), budget: logBudget{from: st.LogBytes()}}
 	}
 	s := rs.search
+	s.renewAfterLostProducer(st)
 	s.changedAt, s.dueSince, s.proposedAt = now, time.Time{}, time.Time{}
 	if s.round.first == 0 || s.round.attempt != st.Request.Attempt {
 		s.round = round{attempt: st.Request.Attempt, first: st.Request.Index, began: now}
@@ -179,7 +181,7 @@ func (rs *Refusals) next(f Facts, c Candidates) *grouppb.SnapshotRequest {
 			return request
 		}
 	}
-	isPassedOver := s.wait.total > 0 && f.Now.Sub(s.changedAt) >= answerTime
+	isPassedOver := s.wait.total > 0 && f.Now.Sub(s.changedAt) >= answerTime+productionTime(st)
 	if !isRefused && !isPassedOver {
 		return nil
 	}

@@ -149,8 +149,10 @@ func TestReasonsForTheLastResort(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t, "aaa", 1)
 			s.holdShared()
-			s.writeLog(508 * mib)
+			s.writeLog(64 * mib)
 			s.playRound(s.decline, s.decline, s.decline)
+			s.writeLog(444 * mib)
+			s.expectNext("")
 			press(s)
 			s.expectNext("ask 1 as the last resort")
 			s.expectNext("")

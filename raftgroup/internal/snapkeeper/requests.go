@@ -70,6 +70,7 @@ func (r *Requests) Follow(st *grouplog.State, now time.Time) (isNew bool) {
 type Patience struct {
 	Timeout time.Duration // at the first attempt
 	Paced   time.Duration // in addition, since a limit on bandwidth is not its fault
+	Extra   time.Duration // in place of Paced if it is longer, since a large state takes long to write
 	Retry   time.Duration // after a failure; also the least time between two requests
 }
 
@@ -77,7 +78,7 @@ type Patience struct {
 // the log's may stall for long, after a leader whose clock was ahead.
 func (r *Requests) IsOverdue(st *grouplog.State, now time.Time, p Patience) bool {
 	backoff := min(st.Request.Attempt, maxBackoff)
-	limit := p.Timeout<<backoff + max(p.Paced, 2*r.late)
+	limit := p.Timeout<<backoff + max(p.Paced, p.Extra, 2*r.late)
 	if r.failed == st.Request.Index {
 		limit = p.Retry << backoff // the log grows meanwhile, and may take the space that is left
 	}

@@ -16,13 +16,20 @@ import (
 // transcript follows one keeper of a group whose voters 1 to 3 are in the sites a, b and c. Each test is a past regression.
 type transcript struct {
 	*node
+	refusals *Refusals
 }
 
 func newTranscript(t *testing.T, replica int) transcript {
 	t.Parallel()
 	w := newWorld(t, nil, "abc")
 	w.write()
-	return transcript{w.nodes[replica-1]}
+	return transcript{w.nodes[replica-1], new(Refusals)}
+}
+
+func (s transcript) facts() Facts {
+	f := s.node.facts()
+	f.Refusals = *s.refusals
+	return f
 }
 
 // expect compares the actions with their description, which leaves out pins, the status and the log.
@@ -65,6 +72,7 @@ func (s transcript) apply(kind grouplog.Kind, record grouplog.Record) *grouplog.
 // request returns the snapshot that a session makes for a new request.
 func (s transcript) request(producer uint64, size int64) snapshot.Ref {
 	o := s.apply(grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer})
+	s.refusals.Requested(s.end(), o, s.now)
 	return snapshot.Ref{Index: o.Index, Term: 1, Commits: s.end().Commits, Maker: producer, Size: size}
 }
 
@@ -163,6 +171,7 @@ func (s transcript) reviewEmpty(last snapshot.Ref, others ...Subscriber) []Actio
 func (s transcript) compactStream() snapshot.Ref {
 	ref := s.request(1, 100)
 	s.apply(grouplog.KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{Ref: grouplog.EncodeRef(ref), Node: s.id[:]})
+	s.refusals.Announced()
 	return ref
 }
 
@@ -171,13 +180,17 @@ func TestJobsExitDelaysAStreamOnce(t *testing.T) {
 	s := newTranscript(t, 1)
 	last := s.compactStream()
 	s.empties.SessionEnded(s.apply(grouplog.KindSessionExpire, &grouppb.SessionExpire{Session: 3}), s.now)
-	for range 127 {
+	for range 16 {
+		s.write()
+	}
+	s.expect(s.reviewEmpty(last), "")
+	for range 111 {
 		s.write()
 	}
 	s.expect(s.reviewEmpty(last), "")
 	s.write()
-	s.expect(s.reviewEmpty(last), "announce 137")
-	s.expect(s.reviewEmpty(s.compactStream()), "announce 140")
+	s.expect(s.reviewEmpty(last), "announce 138")
+	s.expect(s.reviewEmpty(s.compactStream()), "announce 141")
 }
 
 // After an upgrade, only the file shows that the structure is a stream. A publisher that never reads cannot answer.
