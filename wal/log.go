@@ -185,9 +185,12 @@ func (l *Log) Stats() Stats {
 	defer l.index.mu.RUnlock()
 	s.Groups, s.Segments, s.CacheBytes = len(l.index.groups), len(l.index.order), l.index.cache.bytes
 	s.Suspects = len(l.index.suspects)
+	entries := 0
 	for _, seg := range l.index.order {
 		s.SegmentBytes += seg.end
+		entries += seg.live
 	}
+	s.SegmentLimit = l.space.hotBytesFor(entries, s.SegmentBytes)
 	return s
 }
 

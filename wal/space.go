@@ -81,6 +81,15 @@ func (s *space) hotBytes() int64 {
 	return s.opts.HotBytes + min(s.opts.RoomyBytes, int64(s.free.Load()/4))
 }
 
+// hotBytesFor is hotBytes for segments that hold so many entries in so many bytes, and go on like that. Small entries
+// reach roomyEntries first.
+func (s *space) hotBytesFor(entries int, bytes int64) int64 {
+	if entries == 0 {
+		return s.hotBytes()
+	}
+	return min(s.hotBytes(), max(s.opts.HotBytes, bytes/int64(entries)*roomyEntries))
+}
+
 // peakBytes is what the log's files may take for a while: twice what the segments hold on a
 // roomy disk, as long as four times as much is free.
 func (s *space) peakBytes() int64 {

@@ -6,6 +6,11 @@ const (
 	// sharedGain is how many times its own size a snapshot must free to be worth sending to other data centers.
 	// Snapshots thus add at most a third to the traffic of the log.
 	sharedGain = 3
+	// ShortSkippedLog is how much log a replica may skip snapshots for, whatever the state's size.
+	ShortSkippedLog = maxPostponedLog
+	// maxSkippedLog bounds that log for the largest states. It must fit into the WAL's segments, because moving entries
+	// to the cold store costs more than the transfer that it saves.
+	maxSkippedLog = 3 << 30
 )
 
 // SharedSnapshot is a snapshot that the replicas of all data centers take. The zero value is the start of the log.
@@ -34,5 +39,7 @@ func (s *State) MayBeOptional(size int64, shared SharedSnapshot) bool {
 	}
 	logged := s.LogBytes() - shared.LogBytes
 	freed := shared.Size + logged - size
-	return logged < maxPostponedLog && freed < sharedGain*size
+	// What was written during the production is left out, so that the rate of writes does not decide.
+	suitsSize := logged-s.BytesSinceRequest() < min(2*size, maxSkippedLog)
+	return (logged < ShortSkippedLog || suitsSize) && freed < sharedGain*size
 }

@@ -409,8 +409,13 @@ func (s *State) logged() uint64 {
 // LogSinceSnapshot estimates the log after the last snapshot.
 func (s *State) LogSinceSnapshot() int64 { return int64(s.logged()) }
 
-// BytesSinceRequest returns the size of the changes after the pending snapshot request, which must exist.
-func (s *State) BytesSinceRequest() int64 { return int64(s.bytes - s.Request.bytes) }
+// BytesSinceRequest returns the size of the changes after the pending snapshot request, or 0 without one.
+func (s *State) BytesSinceRequest() int64 {
+	if s.Request == nil {
+		return 0
+	}
+	return int64(s.bytes - s.Request.bytes)
+}
 
 // StoredBytes estimates the last snapshot and the log after it.
 func (s *State) StoredBytes() int64 { return s.Announced.Ref.Size + int64(s.logged()) }

@@ -121,7 +121,11 @@ func (g *Replica) onAnnounced(o *grouplog.Outcome) {
 		}
 	}
 	g.store.refusals.Announced()
+	endsSkipping := o.Optional == nil && g.snaps.IsNewestOptional()
 	g.carryOut(g.snaps.Announced(g.snapshotFacts(), o))
+	if !endsSkipping { // otherwise readers may still be in the skipped log
+		g.allowForExtendedLog()
+	}
 	g.leader.requests.Announced(g.state, g.now, g.host.SnapshotTimeout)
 }
 

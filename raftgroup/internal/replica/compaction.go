@@ -27,6 +27,16 @@ func (g *Replica) mayKeepLog(index uint64) bool {
 	return inReach && g.onDisk().HasRoom(space)
 }
 
+// allowForExtendedLog follows an announcement. A backup or a new subscription that starts before an extended log
+// must outlast the next snapshot, as one that starts from the newest snapshot would.
+func (g *Replica) allowForExtendedLog() {
+	skipped := g.snaps.ExtendedLog(g.state)
+	g.tail.AllowForSkipped(uint64(skipped))
+	if skipped > 0 {
+		g.tail.SizeFor(max(uint64(g.state.Announced.Ref.Size), g.host.CompactionBytes))
+	}
+}
+
 // pinnedReaders returns the positions of exports, of an archiver, and of subscriptions that are loading a snapshot or
 // catching up behind one. Without their log, a load that takes longer than the group takes to make its next snapshot
 // would be followed by another load, forever. A stalled backup fails before it fills the disk: see mayKeepLog.

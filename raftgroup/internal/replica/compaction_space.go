@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -45,4 +46,56 @@ func (l *longLogs) watch(h *Runtime) {
 			g.Post(spaceLow{})
 		}
 	})
+}
+
+// walLow says that the node's WAL no longer has space for extended logs.
+type walLow struct{}
+
+func (walLow) handle(g *Replica) { g.carryOut(g.snaps.ShortenLog(g.snapshotFacts())) }
+
+// extendedLogs are a node's replicas that have kept an extended log: see package snapkeeper. It is safe for concurrent use.
+type extendedLogs struct {
+	replicas sched.Alarms[*Replica] // the times do not matter: all are taken together
+	watched  atomic.Bool            // there may be any
+}
+
+// add has a replica get a walLow when the WAL runs out of headroom, even while it is quiesced.
+func (l *extendedLogs) add(g *Replica) {
+	l.replicas.Set(g, g.now)
+	l.watched.Store(true)
+}
+
+// watch tells all replicas together, because a segment is freed only when none of them needs it.
+func (l *extendedLogs) watch(h *Runtime) {
+	if !l.watched.Load() || h.measureLog(h.Clock.Now()).headroom >= 0 {
+		return
+	}
+	l.watched.Store(false) // first: add does the reverse, so no replica is left unwatched
+	for _, g := range l.replicas.Take(time.Time{}, true) {
+		g.Post(walLow{})
+	}
+}
+
+// logSize is a measurement of the log of all groups on a node.
+type logSize struct {
+	bytes uint64
+	// headroom is how much the WAL's segments may grow beside extended logs, or negative. The last quarter before entries
+	// move to the cold store is left for what is written while the replicas fetch their snapshots.
+	headroom int64
+	at       time.Time
+}
+
+// measureLog measures the log of all groups. That visits every group, so a result is reused for a tick.
+func (h *Runtime) measureLog(now time.Time) logSize {
+	if last := h.logSize.Load(); last != nil && now.Sub(last.at).Abs() < h.TickInterval {
+		return *last
+	}
+	log, ok := h.Log.(spaceLog)
+	if !ok {
+		return logSize{headroom: math.MaxInt64}
+	}
+	stats := log.Stats()
+	size := &logSize{bytes: uint64(stats.SegmentBytes) + stats.ColdBytes, headroom: stats.SegmentLimit/4*3 - stats.SegmentBytes, at: now}
+	h.logSize.Store(size)
+	return *size
 }

@@ -191,6 +191,7 @@ func (g *Replica) unlist() {
 	g.host.graces.Set(g, time.Time{})
 	g.host.placementRetries.Set(g, time.Time{})
 	g.host.longLogs.replicas.Set(g, time.Time{})
+	g.host.extendedLogs.replicas.Set(g, time.Time{})
 	g.store.laggards.release(g)
 	g.host.ticking.Remove(g)
 }

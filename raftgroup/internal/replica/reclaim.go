@@ -95,7 +95,8 @@ func (r *reclaimer) requestSnapshot(g *Replica) {
 	s := g.sessions.subs[i]
 	p := s.asProducer(g)
 	p.Leaving, p.Restarted = s.port.Draining(), g.rn.startCommit > 0
-	if !r.IsDue(g.snapshotFacts(), p, rebalance.ChangeRetry) || g.host.Files.IsBusy(g.now) {
+	facts := g.snapshotFacts()
+	if r.NotePostponed(facts, p); !r.IsDue(facts, p, rebalance.ChangeRetry) || g.host.Files.IsBusy(g.now) {
 		return
 	}
 	if g.proposeRecord(grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: p.Session}) == nil { // else the next tick tries again
@@ -158,7 +159,9 @@ func (r *reclaimer) trim(g *Replica) {
 	if g.store.trim = trimDone; !ok || held.Index == 0 {
 		return
 	}
-	if g.snaps.Previous().Size >= slack(&g.host.Config, g.state) {
+	// After a restart, the record may name a previous file that is gone. Dropping it again would only remove what has
+	// arrived of a newer snapshot, whose transfer is about to continue.
+	if previous := g.snaps.Previous(); previous.Size >= slack(&g.host.Config, g.state) && g.onDisk().hasSnapshot(g.localID, previous) {
 		g.carryOut(g.snaps.DropPrevious())
 	}
 	first, err := g.store.FirstIndex()

@@ -3,7 +3,6 @@ package replica
 import (
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -161,27 +160,6 @@ func (h *Runtime) borrow(n int64) bool {
 	}
 	h.borrowed.Add(n)
 	return true
-}
-
-// logSize is a measurement of the log of all groups on a node.
-type logSize struct {
-	bytes uint64
-	at    time.Time
-}
-
-// logBytes returns the size of the log of all groups. Measuring visits every group, so a result is reused for a tick.
-func (h *Runtime) logBytes(now time.Time) uint64 {
-	if last := h.logSize.Load(); last != nil && now.Sub(last.at).Abs() < h.TickInterval {
-		return last.bytes
-	}
-	log, ok := h.Log.(spaceLog)
-	if !ok {
-		return 0
-	}
-	stats := log.Stats()
-	size := &logSize{bytes: uint64(stats.SegmentBytes) + stats.ColdBytes, at: now}
-	h.logSize.Store(size)
-	return size.bytes
 }
 
 // spaceLog is an optional part of api.LogStore.

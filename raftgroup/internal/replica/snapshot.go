@@ -82,6 +82,8 @@ func (g *Replica) followSignal(signal snapkeeper.Signal) {
 		g.wakeLeader()
 	case snapkeeper.WatchSpace:
 		g.host.longLogs.add(g)
+	case snapkeeper.WatchWAL:
+		g.host.extendedLogs.add(g)
 	case snapkeeper.AskVotersToFetch:
 		g.askVotersToFetch()
 	case snapkeeper.WantSnapshot:

@@ -20,7 +20,8 @@ const shortTailBytes = 8 << 20
 // Tail knows how many bytes lie between an entry and the apply cursor: a bound by number alone
 // would keep a gigabyte of large entries. What was applied by an earlier process is not counted.
 type Tail struct {
-	reach uint64     // how far back it is known: what is kept while a member catches up
+	reach uint64     // what is kept while a member catches up
+	extra uint64     // kept beyond reach, since a reader starts so far before the newest snapshot
 	marks []tailMark // oldest first; the first is the last one beyond that
 	bytes uint64     // applied so far
 }
@@ -35,7 +36,7 @@ func (t *Tail) Add(index uint64, size int) {
 		return
 	}
 	t.marks = append(t.marks, tailMark{index, t.bytes})
-	for len(t.marks) > 1 && t.bytes-t.marks[1].bytes >= t.reach {
+	for len(t.marks) > 1 && t.bytes-t.marks[1].bytes >= t.reach+t.extra {
 		t.marks = t.marks[1:]
 	}
 }
@@ -67,6 +68,10 @@ func (t *Tail) Bytes() uint64 { return t.bytes }
 // SizeFor sets the reach for snapshots of a size.
 func (t *Tail) SizeFor(snapshotBytes uint64) { t.reach = catchUpLog * snapshotBytes }
 
+// AllowForSkipped widens the reach of a replica whose readers start from an older snapshot than the newest one.
+// skipped is the log between the two.
+func (t *Tail) AllowForSkipped(skipped uint64) { t.extra = skipped }
+
 // Reach returns the most log that stays for a reader that catches up.
 func (t *Tail) Reach() uint64 { return t.reach }
 
@@ -76,7 +81,7 @@ func (t *Tail) Reach() uint64 { return t.reach }
 func (t *Tail) SpaceToKeep(index, freed uint64) (space uint64, inReach bool) {
 	size := t.reach / catchUpLog
 	need := size/4 + min(size/2, 1<<30)
-	return need - min(need, freed), t.Since(index) <= t.reach
+	return need - min(need, freed), t.Since(index) <= t.reach+t.extra
 }
 
 // Target returns the compaction index for a new snapshot, before Keep lowers it. At most maxEntries and about

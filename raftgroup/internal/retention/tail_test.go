@@ -44,3 +44,20 @@ func TestTailInBytes(t *testing.T) {
 		}
 	})
 }
+
+func TestSkippedLogWidensTheReach(t *testing.T) {
+	t.Parallel()
+	const snapshot, skipped = 256, 512 // in MiB, and in entries
+	var tl Tail
+	tl.SizeFor(snapshot << 20)
+	tl.AllowForSkipped(skipped << 20)
+	for index := range uint64(catchUpLog*snapshot + skipped + 100) {
+		tl.Add(index+1, 1<<20)
+	}
+	if _, inReach := tl.SpaceToKeep(100, 0); !inReach {
+		t.Error("a reader that starts before the skipped log is out of reach")
+	}
+	if _, inReach := tl.SpaceToKeep(99, 0); inReach {
+		t.Error("the reach has no bound")
+	}
+}

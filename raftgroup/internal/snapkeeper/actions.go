@@ -21,6 +21,7 @@ const (
 	TrimLog                            // drop the log before the held snapshot now
 	WakeLeader                         // a quiesced follower is about to work, and will expect heartbeats
 	WatchSpace                         // call TakeNewest when the node can no longer afford a long log
+	WatchWAL                           // call ShortenLog when the WAL no longer has space for an extended log
 	AskVotersToFetch                   // have the other voters take the newest snapshot
 	WantSnapshot                       // if this replica leads, request a snapshot although none is due
 	NeedSnapshot                       // the same, even from an incomplete copy

@@ -21,7 +21,7 @@
 //     begins at the start, or continues from a snapshot that a live voter on another node holds. A replica that takes
 //     an optional snapshot therefore keeps the log after the last shared one, or has another voter fetch a spare.
 //  2. While a subscriber with a copy runs, each log stays within its bound: what makes a snapshot due, and in addition
-//     up to four times the state or 512 MiB on a replica that skips optional snapshots or keeps the log for a fallback.
+//     up to four times the state or 3 GiB on a replica that skips optional snapshots or keeps the log for a fallback.
 //  3. When faults end, every replica gets a usable snapshot and goes idle.
 //  4. A file is pinned from the moment at which the keeper needs it until a durable frame names it, and each Pin gets
 //     one Unpin. So no file that is needed is removed, and no other one stays.

@@ -25,6 +25,7 @@ var faults = []struct {
 	{"lost file", func(_ *world, n *node) func() { delete(n.files, n.named[0]); return func() {} }},
 	{"file lost during an outage", func(w *world, n *node) func() { w.stop(n); delete(n.files, n.named[0]); return n.start }},
 	{"full disk", func(w *world, _ *node) func() { w.isShort = true; return func() { w.isShort = false } }},
+	{"full WAL", func(w *world, _ *node) func() { w.isWALLow = true; return func() { w.isWALLow = false } }},
 	{"new leader", func(w *world, n *node) func() { w.elect(n); return func() {} }},
 }
 
@@ -62,7 +63,7 @@ func (w *world) checkSpares() error {
 
 // checkBounds is invariant 2.
 func (w *world) checkBounds() error {
-	bound := w.end().Options.SnapshotBytes + 4*stateSize
+	bound := w.end().Options.SnapshotBytes + 4*uint64(w.size)
 	for _, n := range w.nodes {
 		if bytes := (w.end().Commits - w.log[n.first-1].state.Commits) * entrySize; bytes > bound && !w.isStored {
 			return fmt.Errorf("node %d keeps %d MiB of log", n.replica, bytes/mib)
@@ -96,6 +97,11 @@ func TestInvariants(t *testing.T) {
 		rng := fixture.Seeded(uint64(seed))
 		sites := []string{"abc", "aab", "aabbc", "abcde", "aaa"}[seed%5]
 		w, story := newWorld(t, rng, sites), []string{sites}
+		stretch := 1
+		if seed%4 == 3 { // a state that extends its skipped log
+			w.size, stretch = 6*stateSize, 6
+			story = append(story, "a large state")
+		}
 		for range 8 {
 			f, victim := faults[rng.IntN(len(faults))], w.nodes[rng.IntN(len(w.nodes))]
 			if rng.IntN(2) == 0 {
@@ -103,7 +109,7 @@ func TestInvariants(t *testing.T) {
 			}
 			story = append(story, fmt.Sprintf("%s at node %d", f.name, victim.replica))
 			w.isStored = false
-			w.run(rng.IntN(30), true)
+			w.run(rng.IntN(30*stretch), true)
 			if w.isStored = rng.IntN(2) == 0; w.isStored {
 				story = append(story, "without subscribers")
 			}

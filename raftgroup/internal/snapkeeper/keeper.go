@@ -50,6 +50,8 @@ type Disk interface {
 	Fits(bytes int64) bool
 	// SpaceForLog returns the free space that the node needs for a long log beside a snapshot of a size.
 	SpaceForLog(size int64) uint64
+	// FitsWAL reports whether the WAL can grow by so many bytes, and still be far from moving entries to the cold store.
+	FitsWAL(bytes int64) bool
 	// MayKeepLog reports whether the log after an index may stay while a member catches up.
 	MayKeepLog(index uint64) bool
 }

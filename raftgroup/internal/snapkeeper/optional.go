@@ -19,6 +19,9 @@ import (
 // keep the log after the last shared snapshot, from which they can fall back.
 //
 // Skipping a snapshot and keeping that log both cost disk space. Both end when a member's disk runs low.
+//
+// A large state may skip more than grouplog.ShortSkippedLog. Such an extended log also needs space in the WAL, which
+// all groups of a node share. It ends before it would push their entries to the cold store.
 
 // announcedKind is what the newest announced snapshot means to this replica.
 type announcedKind uint8
@@ -37,6 +40,8 @@ type newest struct {
 	kind     announcedKind
 	required bool // a request has ruled out that the next snapshot is optional
 	spare    spareCheck
+	// shortenedAt is State.LogBytes at the last optional snapshot with which this replica has ended an extended log.
+	shortenedAt int64
 }
 
 // IsNewestOptional reports whether some replicas may lack the newest snapshot on purpose.
@@ -81,6 +86,11 @@ func (e *event) markFor(size int64) *grouppb.OptionalSnapshot {
 	if !e.hasLocalVoter() || !e.HasSpaceForLog(size) {
 		return nil
 	}
+	// The log will grow by about as much again until the next snapshot.
+	isExtended := e.State.LogBytes()-shared.LogBytes >= grouplog.ShortSkippedLog
+	if isExtended && !e.Disk.FitsWAL(e.State.LogSinceSnapshot()) {
+		return nil
+	}
 	self, _ := e.Gossip.LiveNode(e.Node)
 	for _, node := range e.State.Members {
 		if n, live := e.Gossip.LiveNode(node); live && n.DataCenter != self.DataCenter {
@@ -107,13 +117,42 @@ func (e *event) trySkip() bool {
 	return (e.newest.kind == announcedRemote || e.foundNoHolder(ref)) && e.keepLongLog()
 }
 
-// keepLongLog reports whether the disk has space for the log before the newest snapshot, and then has it watched.
+// keepLongLog reports whether the node has space for the log before the newest snapshot, and then has it watched.
 func (e *event) keepLongLog() bool {
-	hasSpace := e.HasSpaceForLog(e.State.Announced.Ref.Size)
-	if hasSpace {
-		e.do(WatchSpace)
+	if !e.HasSpaceForLog(e.State.Announced.Ref.Size) {
+		return false
 	}
-	return hasSpace
+	if e.ExtendedLog(e.State) > 0 {
+		if !e.Disk.FitsWAL(0) {
+			e.newest.kind, e.newest.shortenedAt = announcedShared, e.State.AnnouncedAsShared().LogBytes
+			return false
+		}
+		e.do(WatchWAL)
+	}
+	e.do(WatchSpace)
+	return true
+}
+
+// ExtendedLog returns the size of the log that the replica keeps before the newest snapshot, if that is an extended
+// log, and otherwise 0.
+func (k *Keeper) ExtendedLog(st *grouplog.State) int64 {
+	if k.newest.kind == announcedShared {
+		return 0
+	}
+	kept := st.AnnouncedAsShared().LogBytes - max(k.newest.mark.SharedLogBytes, k.newest.shortenedAt)
+	if kept < grouplog.ShortSkippedLog {
+		return 0
+	}
+	return kept
+}
+
+// ShortenLog is TakeNewest if the replica keeps an extended log. It follows a shortage of space in the WAL.
+func (k *Keeper) ShortenLog(f Facts) []Action {
+	if !f.Running || k.ExtendedLog(f.State) == 0 {
+		return nil
+	}
+	k.newest.shortenedAt = f.State.AnnouncedAsShared().LogBytes
+	return k.TakeNewest(f)
 }
 
 // KeepLog returns the index up to which the log may be compacted, instead of index. A voter in the producer's data center

@@ -170,6 +170,32 @@ func TestLeavingSubscriberNeitherPostponesNorWaitsForItsTurn(t *testing.T) {
 	s.check(!s.isDue(p), "a subscriber that stays postpones")
 }
 
+// The leader requests the snapshot as soon as the postponement ends. Session 3 then has the third turn.
+func TestTurnsBeginWhenThePostponementEnds(t *testing.T) {
+	for name, c := range map[string]struct {
+		end  func(*script)
+		wait time.Duration
+	}{
+		"the log is long":    {func(s *script) { s.writeLog(2 * stateSize) }, SettleTime + 2*turnTime},
+		"this disk runs low": {func(s *script) { s.disk = 2 * stateSize }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScript(t, "abc", 3)
+			s.holdShared()
+			p := s.producerOf(stateSize)
+			s.commitDeletion()
+			s.wait(2 * BusyWait)
+			s.commitDeletion()
+			s.reclaimer.NotePostponed(s.facts(), p)
+			c.end(s)
+			if c.wait > 0 {
+				s.expectDueAfter(c.wait, p)
+			}
+			s.check(s.isDue(p), "the request is due")
+		})
+	}
+}
+
 func TestReasonsNotToPostpone(t *testing.T) {
 	for name, reason := range map[string]func(*script){
 		"a storage-only member":     func(s *script) { s.unsubscribe(3) },

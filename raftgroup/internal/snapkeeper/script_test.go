@@ -24,6 +24,7 @@ type script struct {
 	snapshots []uint64 // their indexes
 
 	disk         disk
+	walHeadroom  int64
 	isDiskFull   bool
 	isLeaderless bool
 	isRotating   bool
@@ -39,13 +40,21 @@ func (d disk) Fits(bytes int64) bool         { return bytes <= int64(d) }
 func (d disk) SpaceForLog(size int64) uint64 { return 3 * uint64(size) }
 func (d disk) MayKeepLog(uint64) bool        { return d > 0 }
 
+// diskWithWAL adds the bytes by which the WAL may grow.
+type diskWithWAL struct {
+	disk
+	headroom int64
+}
+
+func (d diskWithWAL) FitsWAL(bytes int64) bool { return bytes <= d.headroom }
+
 const largeDisk disk = 1 << 40
 
 var patience = Patience{Timeout: 30 * time.Second, Retry: 2 * time.Second}
 
 func newScript(t *testing.T, sites string, replica int) *script {
 	t.Parallel()
-	return &script{node: newWorld(t, nil, sites).nodes[replica-1], disk: largeDisk}
+	return &script{node: newWorld(t, nil, sites).nodes[replica-1], disk: largeDisk, walHeadroom: int64(largeDisk)}
 }
 
 func (s *script) state() *grouplog.State {
@@ -60,7 +69,7 @@ func (s *script) state() *grouplog.State {
 func (s *script) facts() Facts {
 	f := s.node.facts()
 	f.State, f.Refusals, f.HasLeader = s.state(), s.refusals, !s.isLeaderless
-	f.Disk, f.DiskFull = s.disk, s.isDiskFull
+	f.Disk, f.DiskFull = diskWithWAL{s.disk, s.walHeadroom}, s.isDiskFull
 	return f
 }
 
@@ -208,7 +217,7 @@ func (s *script) describe(action Action) string {
 	switch a := action.(type) {
 	case Signal:
 		return map[Signal]string{
-			FreeSpace: "free space", TrimLog: "trim", WatchSpace: "watch the disk", AskVotersToFetch: "ask the voters",
+			FreeSpace: "free space", TrimLog: "trim", WatchSpace: "watch the disk", WatchWAL: "watch the WAL", AskVotersToFetch: "ask the voters",
 			WantSnapshot: "want another", NeedSnapshot: "need another", RequestShared: "request a shared one",
 		}[a]
 	case Fetch:

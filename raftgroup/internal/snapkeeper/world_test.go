@@ -31,8 +31,10 @@ type world struct {
 	nodes  []*node
 	leader *node
 
-	isShort  bool // a member's disk is full
-	isStored bool // no subscriber runs, so nothing is written and no snapshot is made
+	size     int64 // of the state
+	isWALLow bool  // on all nodes
+	isShort  bool  // a member's disk is full
+	isStored bool  // no subscriber runs, so nothing is written and no snapshot is made
 	requests Requests
 	batch    []byte
 	optional int // announcements of optional snapshots
@@ -75,7 +77,7 @@ type job struct {
 
 // newWorld has a voter in each of the sites that a letter names.
 func newWorld(t *testing.T, rng *rand.Rand, sites string) *world {
-	w := &world{t: t, rng: rng, now: fixture.T0}
+	w := &world{t: t, rng: rng, now: fixture.T0, size: stateSize}
 	members := make(map[id.Replica]id.Node)
 	for i, site := range sites {
 		n := &node{world: w, replica: id.Replica(i + 1), id: fixture.NodeN(i + 1), site: string(site)}
@@ -128,6 +130,7 @@ func (w *world) node(of id.Node) *node {
 func (w *world) HasRoom(uint64) bool      { return true }
 func (w *world) Fits(int64) bool          { return true }
 func (w *world) SpaceForLog(int64) uint64 { return 0 }
+func (w *world) FitsWAL(int64) bool       { return !w.isWALLow }
 func (w *world) MayKeepLog(uint64) bool   { return true }
 
 // tick lets a second pass.
@@ -221,6 +224,9 @@ func (n *node) tick() {
 	if n.isShort {
 		n.carryOut(n.keeper.TakeNewest(n.facts()))
 	}
+	if n.isWALLow {
+		n.carryOut(n.keeper.ShortenLog(n.facts()))
+	}
 	if n.keeper.IsReviewDue(n.now) {
 		n.carryOut(n.keeper.Review(n.facts(), Review{Empties: &n.empties}))
 	}
@@ -258,7 +264,7 @@ func (n *node) produce(index uint64) {
 	if n.isStored {
 		return
 	}
-	ref := snapshot.Ref{Index: index, Term: 1, Commits: n.log[index].state.Commits, Maker: uint64(n.replica), Size: stateSize}
+	ref := snapshot.Ref{Index: index, Term: 1, Commits: n.log[index].state.Commits, Maker: uint64(n.replica), Size: n.size}
 	n.files[ref] = true
 	n.pins[ref]++
 	n.carryOut(n.keeper.Made(n.facts(), Product{Ref: ref}))
@@ -316,7 +322,7 @@ func (n *node) followSignal(signal Signal) {
 		if producer, ok := n.choose(Turn{}); ok && !n.isStored {
 			n.carryOut([]Action{Request{&grouppb.SnapshotRequest{Session: producer, Required: true}}})
 		}
-	case ShowStatus, WakeLeader, WatchSpace:
+	case ShowStatus, WakeLeader, WatchSpace, WatchWAL:
 	}
 }
 
