@@ -142,3 +142,21 @@
 // The key proves who takes part when a connection is made; it neither hides
 // nor protects what follows. Against someone who can change packets, use TLS.
 package transport
+
+// Design decisions about connections:
+//
+//   - A spare connection is no link until a message takes it. Ordinary connections that are kept alive start a search
+//     for a relay when their link fails. The relay may be the leader, and its loss then pauses writes for 3 s. Their
+//     pings would also measure every stall, and lengthen the next election.
+//   - No standing connections through a relay. They bypass a cut link in 0.6 s. But idle ones fill a tie-breaker's
+//     tunnels, dead ones get used, and two sound sites come to depend on a third. Each brief stall would also take the
+//     detour, and break pending calls.
+//   - Only an overdue ping starts a search for a relay. The engine suspects a silent node sooner, and a search from
+//     then on would shorten the pause after a cut by up to 0.6 s. But stalls of 1.6 to 2.2 s, which a node often sits
+//     out, would then always take the detour.
+//   - The sender orders a move between connections. If the receiver waited for the old connection instead, it would
+//     hold up every group on the new one.
+//   - BBR waits for a second slow burst. A host that keeps its windows is faster with CUBIC, and only the second burst
+//     tells the two kinds of host apart.
+//   - No compression across messages. One zstd stream would shrink small puts, but it costs much more CPU time, and
+//     leaks one structure's contents through the lengths of another's.

@@ -43,3 +43,13 @@ package base
 //   - The limit on values belongs to the handle. A stored limit would raise the feature level before any large value is
 //     written, and readers do not need it.
 //   - A past view undoes the history on a clone of the table. Keeping versions for each key would cost every put.
+//   - Map leases are renewed by shared commits. A subscription has one session, whose TTL is fixed and usually long. A
+//     short lease that was tied to it would outlive its dead owner.
+//   - A put stops waiting for a transaction when its key is about to expire. Extending the key's TTL instead would
+//     prolong an old value, which may be a credential.
+//   - The destination of a stalled move holds expiring keys unread. A put cannot overtake a move, because the source
+//     does not know whether the keys have arrived. Refreshes sent along with the segment would miss a chunk that is
+//     already in flight.
+//   - A map's tree holds only pointers, and a record holds its own length behind an unsafe pointer. Each saves at least
+//     16 bytes for a key. In return, a key's first put during a snapshot or after a view is slower in a large map,
+//     because each comparison follows one more pointer.
