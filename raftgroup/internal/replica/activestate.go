@@ -35,6 +35,7 @@ type activeState struct {
 	hinted          commithint.Follower
 	guard           history.Guard
 	reclaim         reclaimer
+	skippedLog      int64 // the last extended log, in which readers may still be
 	firstCatchUp    firstCatchUp
 	failedCampaigns cadence.FailedCampaigns
 	preVotedAt      time.Time // when this replica last sent a pre-vote request

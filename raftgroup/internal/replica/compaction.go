@@ -30,11 +30,15 @@ func (g *Replica) mayKeepLog(index uint64) bool {
 // allowForExtendedLog follows an announcement. A backup or a new subscription that starts before an extended log
 // must outlast the next snapshot, as one that starts from the newest snapshot would.
 func (g *Replica) allowForExtendedLog() {
-	skipped := g.snaps.ExtendedLog(g.state)
-	g.tail.AllowForSkipped(uint64(skipped))
-	if skipped > 0 {
-		g.tail.SizeFor(max(uint64(g.state.Announced.Ref.Size), g.host.CompactionBytes))
+	if g.skippedLog = g.snaps.ExtendedLog(g.state); g.skippedLog > 0 {
+		g.sizeTail(g.state.Announced.Ref.Size)
 	}
+}
+
+// sizeTail sets how much log may stay for readers that catch up behind a snapshot of a size.
+func (g *Replica) sizeTail(size int64) {
+	g.tail.SizeFor(max(uint64(size), g.host.CompactionBytes))
+	g.tail.AllowForSkipped(uint64(g.skippedLog))
 }
 
 // pinnedReaders returns the positions of exports, of an archiver, and of subscriptions that are loading a snapshot or

@@ -27,7 +27,7 @@ type heldOffer struct {
 func (g *Replica) offerSnapshot(ref snapshot.Ref, s *grouplog.State) {
 	g.newestSnapshot.Store(&ref)
 	g.statusDirty = true
-	g.tail.SizeFor(max(uint64(ref.Size), g.host.CompactionBytes))
+	g.sizeTail(ref.Size)
 	g.store.offer = &raftpb.Snapshot{
 		Data:     grouplog.Marshal(&grouppb.SnapshotOffer{Ref: grouplog.EncodeRef(ref), Holder: g.host.Node[:]}),
 		Metadata: &raftpb.SnapshotMetadata{Index: new(ref.Index), Term: new(ref.Term), ConfState: s.Conf},

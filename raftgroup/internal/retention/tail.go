@@ -20,8 +20,7 @@ const shortTailBytes = 8 << 20
 // Tail knows how many bytes lie between an entry and the apply cursor: a bound by number alone
 // would keep a gigabyte of large entries. What was applied by an earlier process is not counted.
 type Tail struct {
-	reach uint64     // what is kept while a member catches up
-	extra uint64     // kept beyond reach, since a reader starts so far before the newest snapshot
+	reach uint64     // how far back it is known: what is kept while a member catches up
 	marks []tailMark // oldest first; the first is the last one beyond that
 	bytes uint64     // applied so far
 }
@@ -36,7 +35,7 @@ func (t *Tail) Add(index uint64, size int) {
 		return
 	}
 	t.marks = append(t.marks, tailMark{index, t.bytes})
-	for len(t.marks) > 1 && t.bytes-t.marks[1].bytes >= t.reach+t.extra {
+	for len(t.marks) > 1 && t.bytes-t.marks[1].bytes >= t.reach {
 		t.marks = t.marks[1:]
 	}
 }
@@ -68,9 +67,9 @@ func (t *Tail) Bytes() uint64 { return t.bytes }
 // SizeFor sets the reach for snapshots of a size.
 func (t *Tail) SizeFor(snapshotBytes uint64) { t.reach = catchUpLog * snapshotBytes }
 
-// AllowForSkipped widens the reach of a replica whose readers start from an older snapshot than the newest one.
+// AllowForSkipped follows SizeFor on a replica whose readers may start from an older snapshot than the newest one.
 // skipped is the log between the two.
-func (t *Tail) AllowForSkipped(skipped uint64) { t.extra = skipped }
+func (t *Tail) AllowForSkipped(skipped uint64) { t.reach += skipped }
 
 // Reach returns the most log that stays for a reader that catches up.
 func (t *Tail) Reach() uint64 { return t.reach }
@@ -81,7 +80,7 @@ func (t *Tail) Reach() uint64 { return t.reach }
 func (t *Tail) SpaceToKeep(index, freed uint64) (space uint64, inReach bool) {
 	size := t.reach / catchUpLog
 	need := size/4 + min(size/2, 1<<30)
-	return need - min(need, freed), t.Since(index) <= t.reach+t.extra
+	return need - min(need, freed), t.Since(index) <= t.reach
 }
 
 // Target returns the compaction index for a new snapshot, before Keep lowers it. At most maxEntries and about

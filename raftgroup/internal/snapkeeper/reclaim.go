@@ -25,9 +25,9 @@ const (
 // Reclaimer decides when such a request is due, and when a busy group postpones a snapshot. The zero value is ready.
 type Reclaimer struct {
 	commits     uint64
-	committedAt time.Time     // when commits last changed
-	wantedSince time.Time     // of a snapshot
-	postponed   time.Duration // how long after wantedSince it was last postponed; 0: never
+	committedAt time.Time // when commits last changed
+	wantedSince time.Time // of a snapshot
+	postponedAt time.Time // when a wanted snapshot was last postponed
 }
 
 // Producer describes a subscription on this node that can produce a snapshot.
@@ -101,15 +101,13 @@ func (r *Reclaimer) IsBusy(st *grouplog.State, now time.Time) bool {
 
 // NoteWanted says whether any producer here is worth asking.
 func (r *Reclaimer) NoteWanted(wanted bool, now time.Time) {
-	if sched.TrackSince(&r.wantedSince, wanted, now); !wanted {
-		r.postponed = 0
-	}
+	sched.TrackSince(&r.wantedSince, wanted, now)
 }
 
 // NotePostponed records whether the snapshot of a producer that is worth asking is postponed now.
 func (r *Reclaimer) NotePostponed(f Facts, p Producer) {
 	if r.Postpones(f, p.Size) {
-		r.postponed = f.Now.Sub(r.wantedSince)
+		r.postponedAt = f.Now
 	}
 }
 
@@ -124,8 +122,7 @@ func (r *Reclaimer) IsDue(f Facts, p Producer, retry time.Duration) bool {
 	}
 	// A postponement ends on all replicas at the same entry, so the turns begin after it, and after the leader's own
 	// request. A replica whose disk has run low does not wait for that.
-	afterLeader := r.wantedSince.Add(r.postponed + SettleTime)
-	if r.postponed > 0 && afterLeader.After(due) && f.HasSpaceForLog(p.Size) {
+	if afterLeader := r.postponedAt.Add(SettleTime); afterLeader.After(due) && f.HasSpaceForLog(p.Size) {
 		due = afterLeader
 	}
 	hasTurn := p.Leaving || !f.Now.Before(due.Add(turnOf(p.Session, f)))
