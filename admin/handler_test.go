@@ -85,6 +85,7 @@ func TestProbeVerdicts(t *testing.T) {
 		{copycat.Status{Structures: []copycat.StructureStatus{{}, {}}}, "", "no_leader"},
 		{copycat.Status{Structures: []copycat.StructureStatus{{}, {Leader: "a"}}, Conditions: critical(copycat.ConditionNoQuorum, copycat.ID{1})}, "", ""},
 		{copycat.Status{Conditions: critical(copycat.ConditionVoterDown, copycat.ID{})}, "", ""},
+		{copycat.Status{Conditions: critical(copycat.ConditionAddressUnreachable, copycat.ID{})}, "", ""},
 	} {
 		if live, ready := strings.Join(notLive(c.status), " "), strings.Join(notReady(c.status), " "); live != c.live || ready != c.ready {
 			t.Errorf("%+v: livez %q, readyz %q", c, live, ready)

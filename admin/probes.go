@@ -65,8 +65,9 @@ func notReady(s copycat.Status) []string {
 	}
 	for _, c := range s.Conditions {
 		aboutPeer := c.Kind == copycat.ConditionVoterDown || c.Kind == copycat.ConditionPeerUnreachable || c.Kind == copycat.ConditionSiteDependency
-		// These two are critical only together with a consequence, which decides.
-		derived := c.Kind == copycat.ConditionCredentialsRejected || c.Kind == copycat.ConditionCertificateUnsuitable
+		// These three are critical only together with a consequence, which decides.
+		derived := c.Kind == copycat.ConditionCredentialsRejected || c.Kind == copycat.ConditionCertificateUnsuitable ||
+			c.Kind == copycat.ConditionAddressUnreachable
 		if c.Severity == copycat.SeverityCritical && c.Structure.IsZero() && !aboutPeer && !derived {
 			reasons = append(reasons, string(c.Kind))
 		}

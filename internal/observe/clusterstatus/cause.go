@@ -24,8 +24,7 @@ type Cause struct {
 
 // downNodes returns the Cause for the voting nodes that are down, or nil.
 func downNodes(nodes []Node, quorumLost bool) *Cause {
-	var stopped []string
-	var succeeded, displaced []Node
+	var stopped, succeeded, displaced []Node
 	names := UniqueNames(nodes)
 	for _, n := range nodes {
 		switch {
@@ -35,14 +34,14 @@ func downNodes(nodes []Node, quorumLost bool) *Cause {
 		case n.isDisplaced(nodes):
 			displaced = append(displaced, n)
 		default:
-			stopped = append(stopped, names.inMessage(n.ID))
+			stopped = append(stopped, n)
 		}
 	}
 	if len(stopped)+len(succeeded)+len(displaced) == 0 {
 		return nil
 	}
 	c := new(Cause)
-	for _, part := range []Cause{stoppedNodes(stopped, quorumLost), changedDirectories(succeeded, quorumLost), displacedNodes(displaced, names, quorumLost)} {
+	for _, part := range []Cause{stoppedNodes(stopped, names, quorumLost), changedDirectories(succeeded, quorumLost), displacedNodes(displaced, names, quorumLost)} {
 		c.Text, c.Remedy = strings.TrimSpace(c.Text+" "+part.Text), strings.TrimSpace(c.Remedy+" "+part.Remedy)
 	}
 	if quorumLost {
@@ -52,13 +51,24 @@ func downNodes(nodes []Node, quorumLost bool) *Cause {
 }
 
 // stoppedNodes describes the nodes that are down and have no successor, if there are any.
-func stoppedNodes(labels []string, quorumLost bool) Cause {
-	if len(labels) == 0 {
+// It names their addresses, because a node that advertises an address of another network looks just the same.
+func stoppedNodes(stopped []Node, names NodeNames, quorumLost bool) Cause {
+	if len(stopped) == 0 {
 		return Cause{}
+	}
+	var labels, addresses []string
+	for _, n := range stopped {
+		labels = append(labels, names.inMessage(n.ID))
+		if n.Address != "" {
+			addresses = append(addresses, n.Address)
+		}
 	}
 	c := Cause{Text: "Node " + labels[0] + " is stopped or cut off.", Remedy: "Start or reconnect it."}
 	if len(labels) > 1 {
 		c = Cause{Text: fmt.Sprintf("%d nodes are stopped or cut off: %s.", len(labels), firstOf(labels, ", ")), Remedy: "Start or reconnect them."}
+	}
+	if len(addresses) > 0 {
+		c.Remedy += " If a node runs, check its Hostname: nothing answers at " + firstOf(addresses, ", ") + "."
 	}
 	if !quorumLost {
 		c.Remedy += " If a node is permanently gone, first add a new node to replace it, and then run copycat remove-node."

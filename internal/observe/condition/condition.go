@@ -56,6 +56,7 @@ const (
 	WrongCluster           = "wrong_cluster"
 	WrongNode              = "wrong_node"
 	PeerUnreachable        = "peer_unreachable"
+	AddressUnreachable     = "address_unreachable"
 	LinkDown               = "link_down"
 	LinkDegraded           = "link_degraded"
 	UDPBlocked             = "udp_blocked"
@@ -125,7 +126,7 @@ func (k Kind) IsAboutCredentials() bool { return slices.Contains(credentialFault
 
 // FollowsFromCredentials reports whether such a fault can cause k.
 func (k Kind) FollowsFromCredentials() bool {
-	return slices.Contains([]Kind{PeerUnreachable, Isolated, VoterDown, NoCatalog, NoQuorum, NoReplica, SiteDependency}, k)
+	return slices.Contains([]Kind{PeerUnreachable, AddressUnreachable, Isolated, VoterDown, NoCatalog, NoQuorum, NoReplica, SiteDependency}, k)
 }
 
 // FollowsFromOtherCluster reports whether a node can have k because its peers now belong to another cluster.

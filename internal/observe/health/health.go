@@ -67,6 +67,7 @@ type Facts struct {
 	Pair               sites.Pair
 	Probes             map[id.Node]ProbeResult
 	Rehearsals         map[id.Node]ProbeResult // of the credentials that this node does not send yet
+	UndialedBy         id.Node                 // a peer that answers this node, while no node dials this one
 	Relayed            []transport.Relayed
 	Degraded           []transport.Degraded
 	UDPFaults          []gossip.UDPFault
@@ -75,7 +76,8 @@ type Facts struct {
 
 	Archive archiving.Status
 
-	NoCatalog  bool                        // no live node has a replica of it
+	NoCatalog  bool                        // gossip knows of no live node with a replica of it
+	Unlisted   int                         // with NoCatalog, if no holder was ever known: the nodes whose lists of replicas have not arrived
 	Duplicates map[id.Group]id.Incarnation // groups led here, with the catalog's other incarnation
 
 	Groups       []*raftgroup.GroupStatus
@@ -128,6 +130,7 @@ func (f *Facts) Conditions() []Condition {
 		f.readDelayConditions(),
 		f.divergenceConditions(),
 	)
+	found = f.blameAddress(found)
 	found = blameCredentials(f.blameOtherCluster(append(found, f.rejectionConditions(found)...)))
 	for i, c := range found {
 		if f.NameOf != nil {

@@ -10,6 +10,9 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 )
 
+const udpRemedy = "open or forward GossipPort for UDP as well as TCP, on both nodes; " +
+	"if the network carries only TCP, as behind a load balancer, set SinglePort (-single-port) on all nodes"
+
 // linkConditions are warnings, because the node works around these faults.
 func (f *Facts) linkConditions() (found []Condition) {
 	degraded := make(map[id.Node]bool)
@@ -33,7 +36,7 @@ func (f *Facts) linkConditions() (found []Condition) {
 		})
 	}
 	for _, u := range f.UDPFaults {
-		lost, remedy := "UDP packets", "open or forward GossipPort for UDP as well as TCP, on both nodes"
+		lost, remedy := "UDP packets", udpRemedy
 		if u.LostBytes > 0 {
 			lost, remedy = fmt.Sprintf("UDP packets of %d bytes", u.LostBytes), "raise the MTU between the two nodes to at least 1280, or let IP fragments pass"
 		}

@@ -22,11 +22,12 @@ type Monitor struct {
 	tracker    conditionTracker
 	prober     prober
 	rehearsals prober
+	inbound    inboundWatch
 	log        conditionLog
 }
 
-// NewMonitor returns a monitor of the node that facts describes, except for Now, Probes, Rehearsals and Syncs. Once the
-// facts are not current, as after Shutdown, the last conditions stand. connect probes one peer.
+// NewMonitor returns a monitor of the node that facts describes, except for Now, Probes, Rehearsals, Syncs and
+// UndialedBy. Once the facts are not current, as after Shutdown, the last conditions stand. connect probes one peer.
 func NewMonitor(facts func() (f *Facts, current bool), connect func(context.Context, id.Node) error, log *slog.Logger) *Monitor {
 	return &Monitor{facts: facts, prober: prober{connect: connect}, log: conditionLog{log: log}}
 }
@@ -53,6 +54,7 @@ func (m *Monitor) Of(f *Facts) []Condition {
 
 func (m *Monitor) complete(f *Facts) *Facts {
 	f.Now, f.Probes, f.Rehearsals, f.Syncs = time.Now(), m.prober.last(), m.rehearsals.last(), m.Disk.Times()
+	f.UndialedBy = m.inbound.undialedBy()
 	return f
 }
 

@@ -63,6 +63,9 @@ func (f *Facts) voterConditions() []Condition {
 	}
 	found := downVoters(slices.Values(f.Groups), alive)
 	for i, c := range found {
+		if address := f.silentAddress(c.Peer, alive); address != "" {
+			found[i].Cause = fmt.Errorf("%w; it does not answer at its advertised address %s", c.Cause, address)
+		}
 		if slices.ContainsFunc(f.Succeeded, func(node id.Node) bool { return node.String() == c.Peer }) {
 			found[i].Remedy = "a node with another data directory runs at that node's address; " + formerDirectoryRemedy(c.Peer)
 		} else if f.isRolledBack(c.Peer) {
@@ -70,6 +73,16 @@ func (f *Facts) voterConditions() []Condition {
 		}
 	}
 	return found
+}
+
+// silentAddress returns the address of a node that is not alive, or "". The node may run all the same, in a network
+// to which that address does not lead from here.
+func (f *Facts) silentAddress(node string, alive map[id.Node]bool) string {
+	i := slices.IndexFunc(f.Expected, func(o gossip.Node) bool { return !alive[o.ID] && o.ID.String() == node })
+	if i < 0 {
+		return ""
+	}
+	return f.Expected[i].Transport
 }
 
 func formerDirectoryRemedy(node string) string {

@@ -96,11 +96,16 @@ func (f *Facts) catalogConditions() []Condition {
 	if !f.NoCatalog {
 		return nil
 	}
-	return []Condition{{
+	c := Condition{
 		Kind: condition.NoCatalog, Severity: condition.Critical,
 		Cause:  fmt.Errorf("%w: no live node has a replica of it", catalog.ErrCatalogUnavailable),
 		Remedy: "start or reconnect the catalog's voters; if all their disks are lost, restore a backup or start a new cluster",
-	}}
+	}
+	if f.Unlisted > 0 || !f.UndialedBy.IsZero() { // an incomplete directory is no evidence of a loss
+		c.Cause = fmt.Errorf("%w: this node has not learned which of the other nodes hold it", catalog.ErrCatalogUnavailable)
+		c.Remedy = fmt.Sprintf("check that the other nodes run, that they reach this node's gossip at %s, and that this node reaches each at its Hostname", f.self().Address)
+	}
+	return []Condition{c}
 }
 
 func (f *Facts) duplicateStructureConditions() (found []Condition) {

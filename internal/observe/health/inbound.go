@@ -1,0 +1,104 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/observe/condition"
+)
+
+const (
+	// dialBackPatience is how long a peer may answer this node before some node must have dialed it. Each node
+	// probes a new peer within a second. The time is shorter than the grace period of no_catalog, which it explains.
+	dialBackPatience = 7 * time.Second
+
+	addressRemedy = "set Hostname and the advertised ports to an address at which the other nodes reach this one, " +
+		`and open or forward those ports; see "Networks", docs/operations/networks.md`
+	// addressFirstRemedy replaces the remedy of a condition that follows from address_unreachable.
+	addressFirstRemedy = "first make this node reachable at its Hostname, because the other nodes answer on connections that they dial"
+)
+
+// inboundWatch finds out that this node can dial its peers, while none of them can dial it.
+type inboundWatch struct {
+	mu          sync.Mutex
+	witness     id.Node   // the peer that has answered every ping while no inbound connection was open
+	first, last time.Time // of its answers
+}
+
+// CheckInbound pings one peer unless hasInbound is true. An open connection would be no evidence that the peer
+// runs, because it outlasts a partition. Calls must not overlap.
+func (m *Monitor) CheckInbound(ctx context.Context, hasInbound bool, ping func(context.Context, id.Node) error) {
+	var witness id.Node
+	if !hasInbound {
+		witness = m.prober.firstReached()
+	}
+	if !witness.IsZero() && ping(ctx, witness) != nil {
+		witness = id.Node{}
+	}
+	m.inbound.record(witness, time.Now())
+}
+
+func (w *inboundWatch) record(witness id.Node, now time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.witness.IsZero() {
+		w.first = now
+	}
+	w.witness, w.last = witness, now
+}
+
+// undialedBy returns a running peer once no node has dialed this one for dialBackPatience, and otherwise zero.
+func (w *inboundWatch) undialedBy() id.Node {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.last.Sub(w.first) < dialBackPatience {
+		return id.Node{}
+	}
+	return w.witness
+}
+
+// firstReached returns the lowest ID among the peers whose last probe has succeeded, or zero.
+func (p *prober) firstReached() (first id.Node) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for peer, r := range p.results {
+		if r.Reached && (first.IsZero() || peer.Compare(first) < 0) {
+			first = peer
+		}
+	}
+	return first
+}
+
+// self returns what this node advertises.
+func (f *Facts) self() gossip.Node {
+	if i := slices.IndexFunc(f.Nodes, func(o gossip.Node) bool { return o.ID == f.Self }); i >= 0 {
+		return f.Nodes[i]
+	}
+	return gossip.Node{}
+}
+
+// blameAddress adds address_unreachable, and points the remedies of its consequences to it. The cluster may be
+// intact, so a recovery or a restore would only do harm. The condition is critical only beside a critical consequence.
+func (f *Facts) blameAddress(found []Condition) []Condition {
+	self := f.self()
+	if f.UndialedBy.IsZero() || self.Left { // peers do not probe a node that is leaving
+		return found
+	}
+	critical := false
+	for i, c := range found {
+		if c.Kind.FollowsFromCredentials() {
+			found[i].Remedy, critical = addressFirstRemedy, critical || c.Severity == condition.Critical
+		}
+	}
+	return append(found, Condition{
+		Kind: condition.AddressUnreachable, Severity: criticalIf(critical), Remedy: addressRemedy,
+		Cause: fmt.Errorf("%w: other nodes cannot reach this node at its advertised address %s: node %s answers it, but no node connects to it",
+			fault.ErrUnreachable, self.Transport, f.UndialedBy),
+	})
+}
