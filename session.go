@@ -3,8 +3,10 @@ package copycat
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -62,6 +64,30 @@ func (s *Subscription) ProposeInSession(ctx context.Context, session SessionID, 
 // The errors are those of ReadBarrier, and ErrInvalidOptions for a session with a TTL.
 func (s *Subscription) CloseSession(ctx context.Context, session SessionID) error {
 	return s.sub.CloseSession(ctx, session)
+}
+
+// SessionStatus describes a live session of a structure.
+type SessionStatus struct {
+	ID     SessionID
+	NodeID string
+	// Preference says how much the structure prefers that node's data center. It is greatest for the one of
+	// [WithPreferredDataCenter] or [SetPrimaryDataCenter], and falls along the list of [WithVoterDataCenters].
+	// It is zero elsewhere.
+	Preference int
+}
+
+// Sessions lists the live sessions of all subscriptions to the structure, oldest first. It asks only this node's
+// replica, so it needs no quorum, and the answer may be stale. Do not call it from within the state machine.
+func (s *Subscription) Sessions(ctx context.Context) ([]SessionStatus, error) {
+	live, err := node.Sessions(ctx, s, s.id)
+	if err != nil {
+		return nil, fmt.Errorf("structure %s: list the sessions: %w", s.id, err)
+	}
+	all := make([]SessionStatus, len(live))
+	for i, session := range live {
+		all[i] = SessionStatus(session)
+	}
+	return all, nil
 }
 
 // ID returns the ID under which state machines see the session.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/fault/ending"
@@ -69,6 +70,7 @@ type StateMachine interface {
 // safe for concurrent use.
 type Subscription struct {
 	nodeHandle
+	id     ID
 	sub    engineSubscription
 	frozen *health.FrozenReads // nil if the state machine refuses reads by itself once it has stopped
 }
@@ -130,7 +132,7 @@ func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Subscription{nodeHandle: node.NewHandle(a.node, req.config.Keyring), sub: sub}
+	s := &Subscription{nodeHandle: node.NewHandle(a.node, req.config.Keyring), id: *id, sub: sub}
 	if _, readyMade := req.config.Machine.(keeper.ReadyMade); !readyMade {
 		s.frozen = &a.node.Health().Frozen
 	}
@@ -220,6 +222,9 @@ func (s *Subscription) RequireFeatureLevel(ctx context.Context, level uint32) er
 // AvailableFeatureLevel returns the structure's feature level, or the highest one that all live nodes of
 // the cluster support if that is greater. Raising the structure to it locks out no running node.
 func (s *Subscription) AvailableFeatureLevel() uint32 { return s.sub.AvailableFeatureLevel() }
+
+// Logger returns the node's logger, for a package that wraps a subscription and has something to report.
+func (s *Subscription) Logger() *slog.Logger { return node.Logger(s) }
 
 // UseDiskReserve returns a context for proposing a change that shrinks the state, such as a deletion, or one that
 // such a change depends on. Propose waits while the disk of this node, or of a majority of the voters, is full.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -132,6 +133,18 @@ func WithReadDelay(d time.Duration) AllocationOption {
 		a.set(raftgroup.OptionReadDelay, func(o *raftgroup.Options) { o.ReadDelay = d })
 		return nil
 	}
+}
+
+// Has reports whether a structure with these options already has all of opts, so that AlterDataStructure would change
+// nothing. It is false if one of opts is invalid.
+func (o Options) Has(opts ...AllocationOption) bool {
+	change, err := collect(opts)
+	have := raftgroup.Options{
+		Voters: uint32(o.Voters), DataCenters: uint32(o.DataCenters), LearnersPerDataCenter: uint32(o.LearnersPerDataCenter),
+		PinnedDataCenters: o.PinnedDataCenters, PreferredDataCenter: o.PreferredDataCenter,
+		ReadDelay: o.ReadDelay, VoterDataCenters: o.VoterDataCenters,
+	}.WithDefaults()
+	return err == nil && peers.SameOptions(have, change.Apply(have))
 }
 
 func invalidOption(format string, args ...any) error {
