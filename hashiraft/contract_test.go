@@ -193,3 +193,13 @@ func TestDoneTellsThatTheFSMHasStopped(t *testing.T) {
 	cluster.Nodes[0].Shutdown()
 	stopped(shut, copycat.ErrClosed)
 }
+
+func TestRefusedFirstSnapshotSaysWhatToDo(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, s *servers) {
+		fsm := newTally()
+		fsm.logger, fsm.snapshot = slog.Default(), func() (raft.FSMSnapshot, error) { return nil, raft.ErrNothingNewToSnapshot }
+		_, err := hashiraft.Open(s.ctx, s.Node(0), jobs, fsm)
+		modelrig.Is(t, err, raft.ErrNothingNewToSnapshot)
+		modelrig.Equal(t, strings.Contains(err.Error(), "make Snapshot and Persist succeed before any log"), true)
+	})
+}

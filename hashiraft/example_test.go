@@ -30,10 +30,9 @@ func Example() {
 	check(err)
 	check(old.Apply([]byte("greeting=hello"), time.Minute).Error())
 
-	check(old.Barrier(time.Minute).Error()) // on the old leader, after writes have stopped
-	check(old.Snapshot().Error())
-	check(old.Shutdown().Error())
-	check(hashiraft.Import(ctx, cc, copycat.NamedID("ledger"), snapshots, logs))
+	check(old.Shutdown().Error()) // the last leader, after writes have stopped
+
+	check(hashiraft.ImportLog(ctx, cc, copycat.NamedID("ledger"), snapshots, logs, newLedger()))
 
 	fsm := newLedger()
 	group, err := hashiraft.Open(ctx, cc, copycat.NamedID("ledger"), fsm, hashiraft.RequireImport()) // on every node

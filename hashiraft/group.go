@@ -1,5 +1,5 @@
 // Package hashiraft runs a state machine that was written for hashicorp/raft on CopyCat, unchanged, and
-// imports its snapshots. It is a module of its own, so that other programs do not depend on hashicorp/raft.
+// imports its data. It is a module of its own, so that other programs do not depend on hashicorp/raft.
 // docs/guide/from-hashicorp-raft.md is the manual.
 //
 // # Format
@@ -44,6 +44,7 @@ type Group struct {
 	campaign *campaign // nil without AsCandidate
 	node     copycat.CopyCat
 	id       copycat.ID
+	quorum   quorumWatch
 }
 
 // Option configures [Open].
@@ -52,21 +53,24 @@ type Option func(*options)
 type options struct {
 	imported  bool
 	candidate *candidate
+	placement []copycat.AllocationOption
 	subscribe []copycat.SubscribeOption
 }
 
-// WithPlacement sets the options of the structure if Open creates it.
+// WithPlacement sets the options of the structure if Open creates it, or is the first to use an import that has the
+// default options. The latter does not hold under copycat.AllowStale. Any other structure keeps its options, and the
+// node logs a warning if they differ.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
-	return func(o *options) { o.subscribe = append(o.subscribe, copycat.WithAllocation(placement...)) }
+	return func(o *options) { o.placement = append(o.placement, placement...) }
 }
 
-// WithKeyring encrypts the structure. See copycat.WithKeyring. For an [Import], pass the result of
+// WithKeyring encrypts the structure. See copycat.WithKeyring. For an import, pass the result of
 // copycat.Encrypted as the node.
 func WithKeyring(ring *copycat.Keyring) Option {
 	return func(o *options) { o.subscribe = append(o.subscribe, copycat.WithKeyring(ring)) }
 }
 
-// RequireImport makes Open wait for an [Import] instead of creating the structure, and fail with
+// RequireImport makes Open wait for an import instead of creating the structure, and fail with
 // [ErrNotImported] if anything else has created it. Use it on every node of a migrated service.
 func RequireImport() Option { return func(o *options) { o.imported = true } }
 
@@ -74,7 +78,7 @@ func RequireImport() Option { return func(o *options) { o.imported = true } }
 // needs a quorum, except under copycat.AllowStale. ctx bounds only this call. fsm may be a raft.BatchingFSM.
 //
 // A new structure starts with what its creator's FSM holds, up to 32 MiB. Any other FSM gets the structure's state
-// through Restore, unless it already has that initial state. To migrate a service, use [Import].
+// through Restore, unless it already has that initial state. To migrate a service, use [ImportLog].
 func Open(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, fsm raft.FSM, opts ...Option) (*Group, error) {
 	var o options
 	for _, opt := range opts {
@@ -98,7 +102,7 @@ func Open(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, fsm raft.FSM,
 	opening, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	m := &machine{fsm: fsm, requireImport: o.imported, failOpen: fail}
-	sub, err := copycat.SubscribeWith(opening, cc, id, m, o.subscribe...)
+	sub, err := copycat.SubscribeWith(opening, cc, id, m, append(o.subscribe, copycat.WithAllocation(o.placement...))...)
 	if err != nil {
 		if ctx.Err() == nil && opening.Err() != nil {
 			err = fmt.Errorf("structure %s: open: %w", id, context.Cause(opening))
@@ -109,14 +113,17 @@ func Open(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, fsm raft.FSM,
 	if copycat.IsStaleAllowed(ctx) {
 		level = copycat.LocalRead
 	}
-	if err := errors.Join(sub.Read(opening, level), context.Cause(opening)); err != nil {
+	g := &Group{sub: sub, machine: m, node: cc, id: *id}
+	if err = errors.Join(sub.Read(opening, level), context.Cause(opening)); err == nil {
+		err = g.place(opening, o.placement)
+	}
+	if err != nil {
 		_ = sub.Unsubscribe(ctx) // finishes in the background if ctx has ended
 		if ctx.Err() == nil && opening.Err() != nil {
 			err = context.Cause(opening)
 		}
 		return nil, fmt.Errorf("structure %s: open: %w", id, err)
 	}
-	g := &Group{sub: sub, machine: m, node: cc, id: *id}
 	if o.candidate != nil {
 		g.campaign = &campaign{candidate: *o.candidate, sub: sub, terms: &m.terms, turn: make(chan struct{}, 1)}
 	}

@@ -13,15 +13,14 @@ import (
 )
 
 var (
-	// ErrNoSnapshot means that the store given to Import is empty.
+	// ErrNoSnapshot means that the snapshot store given to Import is empty, or that both stores given to ImportLog are.
 	ErrNoSnapshot = errors.New("there is no snapshot to import")
-	// ErrStaleSnapshot means that the log has commands which the newest snapshot lacks. Stop all writes, and
-	// call Barrier and then Snapshot on the old leader.
+	// ErrStaleSnapshot means that the log has commands which the newest snapshot lacks. Use ImportLog.
 	ErrStaleSnapshot = errors.New("the log has commands after the newest snapshot")
 )
 
 // Import creates a structure from the newest snapshot of a hashicorp/raft node. It reads that node's log
-// only to check that the snapshot is complete. For the rest, see [ImportSnapshot].
+// only to check that the snapshot is complete. [ImportLog] needs no such snapshot. For the rest, see [ImportSnapshot].
 func Import(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, snapshots raft.SnapshotStore, logs raft.LogStore, placement ...copycat.AllocationOption) error {
 	if snapshots == nil || logs == nil {
 		return fmt.Errorf("%w: Import needs a snapshot store and a log store", copycat.ErrConfig)
@@ -67,6 +66,15 @@ func ImportSnapshot(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, met
 	if meta == nil || state == nil || meta.Index == 0 || meta.Size < 0 {
 		return fmt.Errorf("%w: an import needs a snapshot with its index and size", copycat.ErrConfig)
 	}
-	h := header{Offset: meta.Index, Term: meta.Term + 1, Applied: meta.Index}.encode()
-	return copycat.CreateFromSnapshot(ctx, cc, id, io.MultiReader(bytes.NewReader(h), state), int64(len(h))+meta.Size, placement...)
+	return create(ctx, cc, id, importHeader(meta.Index, meta.Term), state, meta.Size, placement)
+}
+
+// importHeader returns the header of a state that has all logs up to an index and its term.
+func importHeader(index, term uint64) header {
+	return header{Offset: index, Term: term + 1, Applied: index}
+}
+
+func create(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, h header, state io.Reader, size int64, placement []copycat.AllocationOption) error {
+	start := h.encode()
+	return copycat.CreateFromSnapshot(ctx, cc, id, io.MultiReader(bytes.NewReader(start), state), int64(len(start))+size, placement...)
 }

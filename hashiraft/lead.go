@@ -50,11 +50,15 @@ type campaign struct {
 
 	// turn is held by the call of Lead that campaigns. If that leaves a claim behind, its withdrawal inherits the turn.
 	turn   chan struct{}
+	began  time.Time              // when this process first campaigned; guarded by turn
 	latest atomic.Pointer[Leader] // nil before this process's first term
 }
 
 // Lead waits until this process leads, and the FSM has applied all commands of earlier terms. While the process
-// leads, Lead returns its present Leader. ctx bounds the wait, not the term.
+// leads, Lead returns its present Leader. ctx bounds the wait, not the term, and one that has ended always gives its error.
+//
+// A candidate in the structure's preferred data center wins before the others. After a resignation, a candidate
+// that has not resigned in the last minute comes first, wherever it runs.
 //
 // The first call raises the structure to feature level 5, permanently. If a node with a replica is too old for
 // that, the error is a *copycat.UpgradeError. Without [AsCandidate] it is copycat.ErrConfig. Any other error
@@ -72,11 +76,25 @@ func (g *Group) Lead(ctx context.Context) (*Leader, error) {
 	return l, nil
 }
 
+// Leader returns what Lead has returned for the present term, or nil unless this process leads. It never waits, so a
+// request handler can call it. A leader that is cut off learns of its end up to six seconds late, so call
+// [Leader.Verify] before you answer a read.
+func (g *Group) Leader() *Leader {
+	if g.campaign == nil || g.Err() != nil {
+		return nil
+	}
+	if l := g.campaign.latest.Load(); l != nil && l.leads() {
+		return l
+	}
+	return nil
+}
+
 // LeaderWithID returns the address and the ID of the leader, as far as the local FSM has applied the log. Both are
-// empty while nobody leads, and after Done. A node that is cut off may still name a former leader.
+// empty while nobody leads, after Done, and once this node has been without a quorum for five election timeouts. Until
+// then, a node that is cut off may name a former leader. It never waits.
 func (g *Group) LeaderWithID() (raft.ServerAddress, raft.ServerID) {
 	t := g.machine.terms.get()
-	if g.Err() != nil || g.campaign != nil && g.campaign.hasLost(t) {
+	if hasLost := g.campaign != nil && g.campaign.hasLost(t); hasLost || g.Err() != nil || g.quorum.isLost(g.sub) {
 		return "", ""
 	}
 	return t.leader.address, t.leader.id
@@ -89,10 +107,16 @@ func (c *campaign) hasLost(t term) bool {
 }
 
 func (c *campaign) lead(ctx context.Context) (*Leader, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
 	select {
 	case c.turn <- struct{}{}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
+	}
+	if c.began.IsZero() {
+		c.began = time.Now()
 	}
 	l, claimedIn, err := c.win(ctx)
 	if claimedIn == nil {
@@ -143,8 +167,8 @@ func (c *campaign) win(ctx context.Context) (_ *Leader, claimedIn *copycat.Sessi
 	}
 }
 
-// awaitVacancy waits until the subscription has a session, and no other session leads. Its own does after a claim
-// whose outcome was unknown.
+// awaitVacancy waits until the subscription has a session, no other session leads, and better candidates have had
+// their chance. Its own session leads after a claim whose outcome was unknown.
 func (c *campaign) awaitVacancy(ctx context.Context) (*copycat.Session, error) {
 	for {
 		session, err := c.sub.Session(ctx)
@@ -152,10 +176,19 @@ func (c *campaign) awaitVacancy(ctx context.Context) (*copycat.Session, error) {
 			return nil, err
 		}
 		t, changed := c.terms.watch()
-		if t.session == 0 || t.session == session.ID() {
+		stopTimer := func() bool { return false }
+		switch t.session {
+		case session.ID():
 			return session, nil
+		case 0:
+			delay := c.delay(ctx, session.ID())
+			if delay <= 0 {
+				return session, nil
+			}
+			stopTimer = time.AfterFunc(delay, c.terms.wake).Stop
 		}
-		if err := c.await(ctx, changed, session.Done()); err != nil {
+		err = c.await(ctx, changed, session.Done())
+		if stopTimer(); err != nil {
 			return nil, err
 		}
 	}
@@ -189,10 +222,11 @@ func during(sub *copycat.Subscription, session *copycat.Session) (context.Contex
 }
 
 // resign proposes a resignation until it has committed, or inSession has ended. A session's changes keep their order,
-// so the resignation follows any claim or command whose call has returned, even with an unknown outcome.
+// so the resignation follows any claim or command whose call has returned, even with an unknown outcome. It does not
+// wait for disk space, because a full disk is a reason to resign.
 func resign(inSession context.Context, sub *copycat.Subscription, session *copycat.Session) (committed bool) {
 	for inSession.Err() == nil {
-		_, err := sub.ProposeInSession(inSession, session.ID(), slices.Clone(resignation))
+		_, err := sub.ProposeInSession(copycat.UseDiskReserve(inSession), session.ID(), slices.Clone(resignation))
 		if isCommitted(err) {
 			return true
 		}

@@ -266,7 +266,9 @@ func TestSnapshotCarriesTheLeader(t *testing.T) {
 		}
 		brief, cancel := context.WithTimeout(s.ctx, 5*time.Second)
 		defer cancel()
-		modelrig.Is(t, modelrig.Err(s.open(1).Lead(brief)), context.DeadlineExceeded)
+		_, id := s.open(1).LeaderWithID()
+		modelrig.Equal(t, id, "0")
+		modelrig.Is(t, modelrig.Err(s.groups[1].Lead(brief)), context.DeadlineExceeded)
 		modelrig.Is(t, s.groups[0].Close(s.ctx), nil)
 		s.leadWithin(100*time.Millisecond, 1, first)
 	}, func(_ int, cfg *copycat.Config) { cfg.SnapshotEntries = 20 })

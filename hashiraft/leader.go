@@ -2,6 +2,7 @@ package hashiraft
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -11,8 +12,12 @@ import (
 	"github.com/copycat-replication/copycat"
 )
 
-// resignGrace is how long a resignation waits for the commands in flight. A hung FSM would never answer them.
-const resignGrace = time.Second
+const (
+	// resignGrace is how long a resignation waits for the commands in flight. A hung FSM would never answer them.
+	resignGrace = time.Second
+	// resignWait is how long Resign waits under a context that ends with the term.
+	resignWait = 3 * time.Second
+)
 
 // Leader is one term in which this process leads. It is safe for concurrent use.
 //
@@ -126,6 +131,7 @@ func (l *Leader) Verify(timeout time.Duration) raft.Future {
 	ctx, cancel := within(l.inTerm, timeout)
 	defer cancel()
 	err := l.sub.ReadBarrier(ctx)
+	// A term can end in the log while its session lives: a postponed epoch ends it when it begins.
 	if t := l.terms.get(); t.number != l.term || t.session == 0 {
 		l.endTerm(raft.ErrLeadershipLost)
 	}
@@ -139,12 +145,28 @@ func (l *Leader) Verify(timeout time.Duration) raft.Future {
 // finish first. Another candidate then wins, if one is waiting: this process does not campaign for a second.
 //
 // If ctx ends first, the resignation continues in the background. The error is raft.ErrNotLeader if the term had
-// already ended, and raft.ErrLeadershipLost if it was lost meanwhile.
+// already ended, and raft.ErrLeadershipLost if it was lost meanwhile. ctx may derive from [Leader.Context]: the call
+// then waits up to three seconds, or until an earlier deadline of ctx.
 func (l *Leader) Resign(ctx context.Context) error {
 	if !l.leads() {
 		return raft.ErrNotLeader
 	}
+	wasLive := ctx.Err() == nil
 	l.endTerm(raft.ErrLeadershipLost)
+	err := l.awaitResignation(ctx)
+	if endedByThisCall := wasLive && errors.Is(context.Cause(ctx), raft.ErrLeadershipLost); err == nil || !endedByThisCall {
+		return err
+	}
+	wait := resignWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline))
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), wait)
+	defer cancel()
+	return l.awaitResignation(ctx)
+}
+
+func (l *Leader) awaitResignation(ctx context.Context) error {
 	select {
 	case <-l.resigned:
 	case <-l.over:

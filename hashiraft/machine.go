@@ -92,10 +92,13 @@ type machine struct {
 	requireImport bool
 	failOpen      func(error) // keeps Open from waiting while CopyCat retries; has no effect later
 
-	header  header        // zero before the first Capture or Restore
-	used    bool          // the FSM has been given a log or a snapshot
-	applied atomic.Uint64 // header.Applied, for other goroutines
-	terms   termBoard     // header.latest, likewise
+	header   header        // zero before the first Capture or Restore
+	used     bool          // the FSM has been given a log or a snapshot
+	resigned []resignedAt  // see vacancy; no snapshot has them
+	applied  atomic.Uint64 // header.Applied, for other goroutines
+	terms    termBoard     // header.latest, likewise
+	// justImported says that an import has created the structure, and that no change has followed.
+	justImported atomic.Bool
 	// captureFailed forgives one failure. CopyCat asks again only if it needs the result as the structure's base.
 	captureFailed atomic.Bool
 }
@@ -108,10 +111,14 @@ func (m *machine) Apply(first uint64, changes [][]byte) []any {
 func (m *machine) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 	first, logs := m.header.Offset+c.First, make([]*raft.Log, 0, len(changes))
 	before := m.header.latest
+	m.justImported.Store(false)
 	for i, change := range changes {
 		// The serial rises after a restore, which the previous term does not.
 		nextTerm := max(c.Serial()+uint64(i), m.header.logTerm()+1)
 		if t, ok := m.header.latest.after(change, c.Session, nextTerm); ok {
+			if t.session == 0 && m.header.latest.session != 0 {
+				m.resigned = withResignation(m.resigned, resignedAt{c.Session, c.Time})
+			}
 			m.header.latest = t // the FSM sees nothing of it
 			continue
 		}
@@ -127,7 +134,7 @@ func (m *machine) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 		for i, log := range batch {
 			futures[i].index = log.Index // before the FSM can change it
 		}
-		responses := m.applyBatch(batch)
+		responses := applyBatch(m.fsm, batch)
 		for i, f := range futures {
 			if len(responses) == len(batch) {
 				f.response = responses[i]
@@ -139,15 +146,19 @@ func (m *machine) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 	}
 	m.applied.Store(m.header.Applied)
 	if m.header.latest != before {
-		m.terms.set(m.header.latest)
+		m.terms.set(m.header.latest, m.resigned)
 	}
 	return results
 }
 
 // OnSession ends the term of a leader whose session has ended.
 func (m *machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
-	if change != copycat.SessionOpened && c.Session == m.header.latest.session {
+	switch {
+	case change == copycat.SessionOpened:
+	case c.Session == m.header.latest.session:
 		m.endTerm()
+	case m.header.latest.session == 0:
+		m.terms.wake() // a candidate may be waiting for this one
 	}
 }
 
@@ -155,17 +166,17 @@ func (m *machine) OnSession(c copycat.Commit, change copycat.SessionChange) {
 func (m *machine) OnEpoch(copycat.Commit) { m.endTerm() }
 
 func (m *machine) endTerm() {
-	m.header.latest = m.header.latest.ended()
-	m.terms.set(m.header.latest)
+	m.header.latest, m.resigned = m.header.latest.ended(), nil
+	m.terms.set(m.header.latest, nil)
 }
 
-func (m *machine) applyBatch(logs []*raft.Log) []any {
-	if fsm, ok := m.fsm.(raft.BatchingFSM); ok {
-		return fsm.ApplyBatch(logs)
+func applyBatch(fsm raft.FSM, logs []*raft.Log) []any {
+	if batching, ok := fsm.(raft.BatchingFSM); ok {
+		return batching.ApplyBatch(logs)
 	}
 	responses := make([]any, len(logs))
 	for i, log := range logs {
-		responses[i] = m.fsm.Apply(log)
+		responses[i] = fsm.Apply(log)
 	}
 	return responses
 }
@@ -173,9 +184,9 @@ func (m *machine) applyBatch(logs []*raft.Log) []any {
 func (m *machine) Capture() (func(io.Writer) error, error) {
 	snapshot, err := m.snapshot()
 	if err != nil {
-		return nil, m.failedToCapture(err)
+		return nil, m.failedToCapture(explainRefusal(err, m.used))
 	}
-	h := m.header
+	h, used := m.header, m.used
 	return func(to io.Writer) error {
 		defer snapshot.Release()
 		s := newSink(to, h)
@@ -183,13 +194,23 @@ func (m *machine) Capture() (func(io.Writer) error, error) {
 			return err
 		}
 		if err := snapshot.Persist(s); s.err == nil && (err != nil || s.canceled) {
-			return m.failedToCapture(cmp.Or(err, errors.New("it canceled the snapshot")))
+			return m.failedToCapture(explainRefusal(cmp.Or(err, errCanceled), used))
 		}
 		if errors.Is(s.err, copycat.ErrBaseTooLarge) {
 			return m.failedToCapture(s.err)
 		}
 		return s.err
 	}, nil
+}
+
+var errCanceled = errors.New("it canceled the snapshot")
+
+// explainRefusal says what to do about an FSM that has no snapshot before its first log.
+func explainRefusal(err error, used bool) error {
+	if used {
+		return err
+	}
+	return fmt.Errorf("%w; a new structure starts with a snapshot of its first FSM, so make Snapshot and Persist succeed before any log is applied", err)
 }
 
 // snapshot also chooses the header, if the result may become the base of a new structure.
@@ -227,9 +248,10 @@ func (m *machine) Restore(from io.Reader) error {
 		m.failOpen(err)
 		return err
 	}
-	m.header = h
+	m.header, m.resigned = h, nil
 	m.applied.Store(h.Applied)
-	m.terms.set(h.latest)
+	m.justImported.Store(h.isImport() && h.Applied <= h.Offset && h.latest.number == 0)
+	m.terms.set(h.latest, nil)
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -106,17 +107,37 @@ func (t term) after(change []byte, session copycat.SessionID, number uint64) (_ 
 type termBoard struct {
 	mu      sync.Mutex
 	term    term
+	vacancy vacancy       // after term, if that has ended
 	changed chan struct{} // nil while nobody waits
 }
 
-func (b *termBoard) set(t term) {
+func (b *termBoard) set(t term, resigned []resignedAt) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if t != b.term && b.changed != nil {
+	if t != b.term {
+		b.term, b.vacancy = t, vacancy{since: time.Now(), resigned: resigned}
+		b.wakeLocked()
+	}
+}
+
+// wake closes the channels of watch, although the term has not changed.
+func (b *termBoard) wake() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.wakeLocked()
+}
+
+func (b *termBoard) wakeLocked() {
+	if b.changed != nil {
 		close(b.changed)
 		b.changed = nil
 	}
-	b.term = t
+}
+
+func (b *termBoard) latestVacancy() vacancy {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.vacancy
 }
 
 func (b *termBoard) get() term {
@@ -125,7 +146,7 @@ func (b *termBoard) get() term {
 	return b.term
 }
 
-// watch returns the term, and a channel that is closed when it changes.
+// watch returns the term, and a channel that is closed when it changes, or by wake.
 func (b *termBoard) watch() (term, <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

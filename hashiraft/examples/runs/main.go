@@ -96,6 +96,9 @@ func main() {
 	if err := config.ParseFlags(flag.CommandLine, os.Args[1:]); err != nil {
 		log.Fatal(err)
 	}
+	if flag.NArg() > 0 {
+		log.Fatalf("unexpected argument %q", flag.Arg(0))
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	cc, err := copycat.NewCopyCatContext(ctx, config)
