@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -89,7 +86,7 @@ func (m *measurement) disk(ctx context.Context) error {
 	}
 	// The pause lets nodes reserve space in the background.
 	err = errors.Join(l.Fill(ctx, sys, 1), Pause(ctx, m.o.plan.Seconds))
-	size, sizeErr := diskUse(m.dir)
+	size, sizeErr := measure.DiskUse(m.dir)
 	if err := m.close(sys, errors.Join(err, sizeErr)); err != nil {
 		return err
 	}
@@ -204,7 +201,7 @@ func (m *measurement) recovery(ctx context.Context) error {
 	if o := l.Outcome(); o.Errors() > 0 {
 		return fmt.Errorf("fill: %d failed, %d out of order: %w", o.Failed, o.Broken, o.FirstError)
 	}
-	size, err := diskUse(m.dir)
+	size, err := measure.DiskUse(m.dir)
 	if err != nil {
 		return err
 	}
@@ -254,7 +251,7 @@ func (m *measurement) awaitSnapshots(ctx context.Context, sys load.System) error
 				return nil
 			}
 		} else { // they are there when they take their room, and nothing grows any more
-			size, err := diskUse(m.dir)
+			size, err := measure.DiskUse(m.dir)
 			if err != nil {
 				return err
 			}
@@ -269,25 +266,4 @@ func (m *measurement) awaitSnapshots(ctx context.Context, sys load.System) error
 		}
 	}
 	return fmt.Errorf("%w of %d bytes after %v", errNoSnapshot, m.o.plan.State, snapshotPatience)
-}
-
-// diskUse adds up what the files under a directory take, as far as they have
-// not been removed meanwhile.
-func diskUse(dir string) (total int64, err error) {
-	err = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if err == nil && !d.IsDir() {
-			var info fs.FileInfo
-			if info, err = d.Info(); err == nil {
-				total += measure.Allocated(info)
-			}
-		}
-		if errors.Is(err, os.ErrNotExist) {
-			return nil
-		}
-		return err
-	})
-	if err != nil {
-		return 0, fmt.Errorf("disk use: %w", err)
-	}
-	return total, nil
 }

@@ -186,7 +186,7 @@ func (w *window) progress(elapsed time.Duration, n uint64) {
 
 // look takes a sample: what memory and disk hold now, and how fast it went since the last one.
 func (w *window) look(elapsed time.Duration, n uint64) {
-	disk, err := diskUse(w.dir)
+	disk, err := measure.DiskUse(w.dir)
 	if err != nil {
 		fmt.Fprintln(w.stderr, err)
 	}

@@ -121,6 +121,18 @@ func TestRunsOfProcesses(t *testing.T) {
 	}
 }
 
+func TestOnlyReleasesGetTheirFlags(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	r := &runner{self: fake(t, dir, "bench", 1), dir: t.TempDir(), scratch: t.TempDir(), stderr: t.Output()}
+	p := preset{command: "wan", releaseFlags: []string{"-ops", "7"}, entrants: []entrant{ours, plain(lastRelease)}}
+	mustMeasure(t, r, &p, []string{copycat, lastRelease}, 1, 2, 1)
+	_, got := calls(t, dir)
+	if own, release, _ := strings.Cut(got, "\n"); strings.Contains(own, "-ops") || !strings.Contains(release, "-ops 7") {
+		t.Errorf("ran\n%s", got)
+	}
+}
+
 func TestAmong(t *testing.T) {
 	t.Parallel()
 	p := preset{entrants: []entrant{ours, plain(etcd), natsAcked}}

@@ -23,6 +23,10 @@ func extras(o *options) []scenario {
 		{name: "backpressure", cases: backpressure(o), seconds: 40, warmup: 6, about: "CopyCat under more load than it can carry, and beside a structure in trouble."},
 		{name: "centers", cases: centers(o), seconds: 6, warmup: 5, about: "Three data centers with one node each, at the round trips of -rtt. The leader is in the first. CPU time and RSS are of the proposer's process."},
 		{
+			name: "wan-large", cases: wanLarge(), seconds: LargeTimeLimit,
+			about: "A large state is overwritten at a steady rate, in three emulated data centers with one node each. WAN bytes, with IP headers, are counted over one whole cycle of a distant site's snapshots, after the first copy. That site is then killed and restarted, near the end of its next cycle. -seconds is only a time limit.",
+		},
+		{
 			name: "put", seconds: 4, warmup: 2,
 			about: "A map's put against a blocking Propose to a state machine that stores nothing, on three nodes in one process.",
 			cases: []preset{{

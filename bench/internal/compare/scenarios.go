@@ -42,6 +42,7 @@ type preset struct {
 	onRequest       []entrant     // they take part only if -systems names them
 	seconds, warmup float64       // 0: the scenario's
 	peerWarmup      float64       // caps the warm-up of the peers; 0: no cap
+	releaseFlags    []string      // those of the case that only the releases get
 	atOnce          int           // runs that may overlap, each on its own network; only for a case that counts bytes
 	fixed           bool          // its window is needed in full, whatever the command line says
 	structures      int           // for -most; 0: few

@@ -10,6 +10,8 @@ var (
 	PlainSetup = Setup{plain(etcd), plain(hashicorp), plain(nats), plain(dragonboat)}
 	// WANSetup is the fastest across data centers.
 	WANSetup = Setup{etcdUnwatched, hashicorpPiped, natsAcked, plain(dragonboat)}
+	// LargeSetup takes local snapshots of a large state, and keeps enough log for a follower that restarts.
+	LargeSetup = Setup{hashicorpLarge}
 	// TakeoverSetup has the systems that run a program with a leader. Both have the same FSM.
 	TakeoverSetup = Setup{plain(hashiraft), hashicorpCounter}
 )

@@ -48,6 +48,23 @@ func wanCosts() []preset {
 	}
 }
 
+// LargeTimeLimit bounds the load on a large state, in seconds. The load ends by itself after a few snapshots.
+const LargeTimeLimit = 900
+
+// hashicorpLarge has the library's thresholds. At 64 KiB a change, a snapshot is due after 512 MiB, as CopyCat's is.
+var hashicorpLarge = entrant{hashicorp, hashicorp, strings.Fields("-snapshot-entries 8192 -trailing-logs 10240 -snapshot-interval 500ms -log-cache 2048")}
+
+func wanLarge() []preset {
+	row := func(name, wanCase string) preset {
+		p := wanRow(name, wanCase, report.KindLarge, LargeTimeLimit, 0, LargeSetup...)
+		p.onRequest, p.fixed = releaseEntrants(), true
+		return p
+	}
+	gigabyte := row("a state of 1 GB", "state-1gb")
+	gigabyte.releaseFlags = []string{"-ops", "160"} // up to 0.12, each snapshot must cross before the next is due
+	return []preset{row("a state of 300 MB", "state-300mb"), gigabyte}
+}
+
 func wanLeaders() []preset {
 	far := wanRow("a far site leads at first", "far-leader", report.KindLatency, 5, 20, hashicorpPiped)
 	far.peerWarmup = 2 // its leader never moves

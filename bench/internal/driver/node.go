@@ -37,6 +37,12 @@ func (m member) Term(structure int) uint64 {
 	return status.Term
 }
 
+// NewestSnapshot implements remote.Snapshotter.
+func (m member) NewestSnapshot(structure int) uint64 {
+	status, _ := m.nodes[0].DataStructureStatus(m.ids[structure])
+	return status.Snapshot
+}
+
 // IsLearner implements remote.Learner.
 func (m member) IsLearner(structure int) bool {
 	status, _ := m.nodes[0].DataStructureStatus(m.ids[structure])

@@ -41,7 +41,7 @@ type Consumer struct {
 	broken  uint64     // numbers that were repeated, out of order or foreign
 	missing uint64     // numbers that were passed over, and did not come later; those of failed proposals may be
 
-	skipped uint64 // numbers that came in a snapshot, behind others that were applied
+	skipped atomic.Uint64 // numbers that came in a snapshot, behind others that were applied
 
 	resuming bool  // the load continues another one, and nothing new was applied here yet
 	resumed  int64 // when that was
@@ -196,6 +196,9 @@ func (c *Consumer) Handed() (n uint64) {
 	return n - min(n, c.awaited.Load()) // without order, the highest number need not come last
 }
 
+// Skipped counts the changes that came within a snapshot, because the consumer lagged. It may be called from any goroutine.
+func (c *Consumer) Skipped() uint64 { return c.skipped.Load() }
+
 // silence is the longest time without an own proposal that was applied; where none
 // came any more, up to the window's end.
 func (c *Consumer) silence() time.Duration {
@@ -247,7 +250,7 @@ func (c *Consumer) Restore(b []byte) error {
 		}
 		from := c.last[n].Swap(last)
 		if from > 0 && last > from {
-			c.skipped += last - from
+			c.skipped.Add(last - from)
 		}
 		if n == c.node && c.own.Load() != nil {
 			for seq := max(from+1, c.own.Load().first); seq <= last; seq++ {

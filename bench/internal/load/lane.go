@@ -88,7 +88,7 @@ func (ln *lane) propose(sys System) {
 	cut := slab{template: ln.load.template, size: ln.load.plan.payloadOf(ln.structure), most: max(int(ln.window), minSlab)}
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
-	for seq := ln.first; ln.await(seq); seq++ {
+	for seq := ln.first; ln.await(seq) && !ln.load.cut.Load(); seq++ {
 		now, ok := ln.due(seq, timer)
 		if !ok || now >= ln.load.end || (ln.load.limit > 0 && seq-ln.first >= ln.load.limit) {
 			return

@@ -54,6 +54,7 @@ type Load struct {
 	epoch      time.Time
 	start, end int64          // of the window of measuring, in nanoseconds since epoch
 	stop       chan struct{}  // closed: the load ends
+	cut        atomic.Bool    // see CutShort
 	proposing  sync.WaitGroup // the lanes
 	left       uint64         // what had not come back when Run ended
 
@@ -222,6 +223,10 @@ func (l *Load) Run(ctx context.Context, sys System, hooks Hooks) error {
 	return l.catchUp(ctx)
 }
 
+// CutShort ends the window of a load that is not blocking: Run then waits only for the proposals in flight. Of its
+// Outcome, only the errors and latencies hold. CutShort may be called from any goroutine.
+func (l *Load) CutShort() { l.cut.Store(true) }
+
 // errUnfinished says that a system leaves its proposers without an answer.
 var errUnfinished = errors.New("proposals have not come back")
 
@@ -353,6 +358,10 @@ func (l *Load) watch(ctx context.Context, began int64, hooks Hooks) error {
 			call(hooks.End)
 			return nil
 		case <-second.C:
+			if l.cut.Load() {
+				call(hooks.End)
+				return nil
+			}
 			if hooks.Progress != nil {
 				hooks.Progress(time.Duration(l.now()-began), l.done())
 			}

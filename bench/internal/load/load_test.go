@@ -104,6 +104,20 @@ func runLoad(t *testing.T, l *Load, alter func(int, []byte) [][]byte) Outcome {
 	return l.Outcome()
 }
 
+func TestCutShortEndsALoadWithoutErrors(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := testPlan()
+		p.Seconds, p.Rate = 900, 100
+		l := New(p)
+		time.AfterFunc(2500*time.Millisecond, l.CutShort)
+		o := runLoad(t, l, nil)
+		if o.Errors() > 0 || o.Ops < 200 || o.Ops > 260 || l.Age() > 4*time.Second {
+			t.Errorf("%d operations in %v, and %d errors: %v", o.Ops, l.Age(), o.Errors(), o.FirstError)
+		}
+	})
+}
+
 func TestLoadCountsWhatIsApplied(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testLoadCounts)

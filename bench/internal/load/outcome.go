@@ -40,7 +40,7 @@ func (l *Load) Outcome() Outcome {
 	}
 	var resumed int64
 	for _, c := range l.consumers {
-		o.Skipped, resumed = o.Skipped+c.skipped, max(resumed, c.resumed)
+		o.Skipped, resumed = o.Skipped+c.Skipped(), max(resumed, c.resumed)
 		o.Failed += c.failed.Load()
 		o.Broken += c.broken
 		if may := l.Lost(c.structure) + l.lostElsewhere; c.missing > may {

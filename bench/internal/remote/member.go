@@ -31,6 +31,12 @@ type Termed interface {
 	Term(structure int) uint64
 }
 
+// Snapshotter is a system that reports its snapshots.
+type Snapshotter interface {
+	// NewestSnapshot is about how many changes this node's newest snapshot covers; 0: it has none.
+	NewestSnapshot(structure int) uint64
+}
+
 // Learner is a system in which a node can use a structure without having a vote in it.
 type Learner interface {
 	IsLearner(structure int) bool

@@ -25,9 +25,12 @@ const (
 	DoJoin     Verb = "join"
 	DoStatus   Verb = "status"
 	DoHandOver Verb = "hand over"
-	DoLoad     Verb = "load"  // begin to propose, without waiting for the end
-	DoAwait    Verb = "await" // that end
-	DoOpen     Verb = "open"  // a Client, instead of a load
+	DoLoad     Verb = "load" // begin to propose, without waiting for the end
+	DoProgress Verb = "progress"
+	DoCPUTime  Verb = "CPU time"
+	DoCutShort Verb = "cut short" // the load: see load.Load.CutShort
+	DoAwait    Verb = "await"     // the end of the load
+	DoOpen     Verb = "open"      // a Client, instead of a load
 	DoOpenMaps Verb = "open maps"
 	DoCall     Verb = "call"
 	DoClock    Verb = "clock"
@@ -70,7 +73,18 @@ type Answer struct {
 	Sent        uint64        // DoAwait: see load.Load.Sent
 	Clock       time.Duration // DoClock: the time since the node began to join
 	// Replies has one for each call of DoSchedule.
-	Replies []TimedReply
+	Replies  []TimedReply
+	Progress Progress      // DoProgress
+	CPUTime  time.Duration // DoCPUTime: since the process began
+}
+
+// Progress is how far a node is in the first structure.
+type Progress struct {
+	Leads    bool
+	Term     uint64 // 0: unknown
+	Applied  uint64 // changes
+	Skipped  uint64 // see load.Consumer.Skipped
+	Snapshot uint64 // see Snapshotter
 }
 
 // Status is how a node stands.
@@ -161,6 +175,12 @@ func (s *Server) Do(ctx context.Context, r *Request) (a Answer, err error) {
 			s.load.ShareOf(s.self, r.Leaders)
 		}
 		go s.run(ctx, r.Profile)
+	case DoProgress:
+		a.Progress, err = s.progress()
+	case DoCPUTime:
+		a.CPUTime = measure.Read().CPU()
+	case DoCutShort:
+		s.load.CutShort()
 	case DoAwait:
 		if s.ended == nil {
 			return a, errNoLoad
@@ -222,6 +242,15 @@ func (s *Server) status() (st Status) {
 		st.Learner = l.IsLearner(0)
 	}
 	return st
+}
+
+func (s *Server) progress() (Progress, error) {
+	sys, ok := s.sys.(Snapshotter)
+	if !ok {
+		return Progress{}, fmt.Errorf("%w: the driver of %s does not report snapshots", load.ErrUnsupported, s.System)
+	}
+	snapshot, st := sys.NewestSnapshot(0), s.status()
+	return Progress{Leads: st.Leads, Term: st.Term, Applied: st.Handed, Skipped: s.load.Consumer(s.self, 0).Skipped(), Snapshot: snapshot}, nil
 }
 
 // handed counts the changes that all subscribers of this node have.

@@ -68,6 +68,8 @@ func (c *Case) Metrics() (out []Metric) {
 		return []Metric{p50, p99, imported}
 	case KindTraffic:
 		return []Metric{perByte}
+	case KindLarge:
+		return cycleMetrics
 	case KindUpkeep:
 		return []Metric{perMonth}
 	case KindRate:

@@ -59,6 +59,20 @@ var (
 	committed = Metric{"first_commit_seconds", "first commit after", ofRecovery(func(r *Recovery) float64 { return r.FirstCommit * 1e6 }), span, -1}
 )
 
+// cycleMetrics are those of KindLarge.
+var cycleMetrics = []Metric{
+	perByte,
+	{"cycle_written_bytes", "written between a distant site's snapshots", func(r *Result) float64 { return float64(r.Cycle.Written) }, gigabytes, 0},
+	{"distant_disk_peak_bytes", "peak disk, distant site", func(r *Result) float64 { return float64(r.Cycle.DistantDisk) }, gigabytes, -1},
+	{"largest_disk_peak_bytes", "peak disk, any site", func(r *Result) float64 { return float64(r.Cycle.LargestDisk) }, gigabytes, -1},
+	{"replayed_bytes", "restart: log to replay", func(r *Result) float64 { return float64(r.Cycle.Replayed) }, gigabytes, 0},
+	{"restart_seconds", "restart: current after", func(r *Result) float64 { return r.Cycle.Restart * 1e6 }, span, -1},
+	{"restart_cpu_seconds", "restart: CPU time", func(r *Result) float64 { return r.Cycle.RestartCPU * 1e6 }, span, -1},
+}
+
+// gigabytes shows bytes in units of 10^9, in which the large states are given.
+func gigabytes(bytes float64) string { return digits(bytes/1e9) + " GB" }
+
 // writtenPerUpdate is what one node wrote to its disk for each update, if every second operation was one.
 func writtenPerUpdate(r *Result) float64 {
 	if r.Ops == 0 {
@@ -139,6 +153,7 @@ const (
 	KindLatency  = "latency"  // only the latency is compared
 	KindImport   = "import"   // the latency beside an import, and the import's throughput
 	KindTraffic  = "traffic"  // bytes between data centers for each written byte
+	KindLarge    = "large"    // the same for a large state, with its disk space and a restart
 	KindUpkeep   = "upkeep"   // bytes between data centers while nothing is written
 )
 

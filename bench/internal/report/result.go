@@ -77,6 +77,7 @@ type Result struct {
 	// Imported is what an import committed beside the measured load, in payload bytes per second.
 	Imported float64 `json:"imported_bytes_per_second,omitempty"`
 	Traffic  Traffic `json:"wan_traffic,omitzero"`
+	Cycle    Cycle   `json:"snapshot_cycle,omitzero"`
 	Limits   *Limits `json:"limits,omitempty"`
 	// Caveat is a remark on what the setup of the run leaves out.
 	Caveat string `json:"caveat,omitempty"`
@@ -89,6 +90,18 @@ type Traffic struct {
 	PerByte float64 `json:"per_written_byte_and_site,omitempty"`
 	// PerMonth extends an idle cluster's Bytes to 30 days, in units of 10^9 bytes.
 	PerMonth float64 `json:"gigabytes_per_month,omitempty"`
+}
+
+// Cycle is what a large state costs beside its Traffic. A cycle runs from one snapshot of a distant site to the next.
+type Cycle struct {
+	Written     int64 `json:"written_bytes"` // in one cycle
+	DistantDisk int64 `json:"distant_disk_peak_bytes"`
+	LargestDisk int64 `json:"largest_disk_peak_bytes"` // of any node
+	// Replayed is the distant site's log after its snapshot, when its process was killed.
+	Replayed int64 `json:"replayed_bytes"`
+	// Restart runs from the start of the next process until that is current. RestartCPU is its CPU time by then.
+	Restart    float64 `json:"restart_seconds"`
+	RestartCPU float64 `json:"restart_cpu_seconds"`
 }
 
 // Limits are the best figures that the links and disks of a run allow. Zero means that a figure has none.

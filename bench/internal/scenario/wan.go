@@ -77,6 +77,13 @@ These show what a WAN costs, with one node in each data center:
                 another structure that fills half of the line: their latency
   import-full*  the same with 8 MiB of the import in flight, which fill the line
 
+These run only if -case names them, with copycat or hashicorp. Each takes minutes, and up to
+12 GB of memory and 14 GB of disk. If a follower falls behind, the run fails: lower -ops.
+
+  state-300mb*  a state of 300 MB is overwritten at 25 MiB/s: WAN bytes over a whole cycle
+                of snapshots, peak disk space, and the restart of a distant site
+  state-1gb*    the same with 1 GB, at 20 MiB/s
+
 With -regions there is one node in each named region. A client in the first alternates puts
 and linearizable gets in ten maps. CopyCat uses TLS and a cluster key, and runs two cases:
 
@@ -287,7 +294,7 @@ func (o *wanOptions) listed() (cases []wanCase) {
 		if c.readDelay > 0 && o.system.name != ownSystem && !strings.ContainsRune(o.system.name, os.PathSeparator) { // a path may be a build of CopyCat
 			continue
 		}
-		byDefault := o.only == "" && (!c.clients || o.system.name == ownSystem)
+		byDefault := o.only == "" && c.cost != largeState && (!c.clients || o.system.name == ownSystem)
 		if byDefault || c.name == o.only {
 			cases = append(cases, c)
 		}

@@ -30,6 +30,7 @@ type wanCase struct {
 	readDelay   time.Duration
 
 	cost        cost
+	state       int64   // bytes of a large state
 	subscribers int     // in each data center; 0: one on each node
 	ops         float64 // proposals in a second at each proposer, unless -ops says; 0: as many as the window takes
 	importRate  float64 // changes of importPayload in a second; 0: as many as the window takes
@@ -45,6 +46,7 @@ type cost string
 const (
 	noCost       cost = ""
 	overwrites   cost = "overwrites"
+	largeState   cost = "large state"
 	idleTraffic  cost = "idle traffic"
 	farLeader    cost = "far leader"
 	restarts     cost = "restarts"
@@ -62,6 +64,10 @@ const (
 	// leastOverwrite bounds the rate of the overwrites, in seconds for all of them: a follower that falls
 	// behind would get snapshots for that reason.
 	leastOverwrite = 20
+
+	largePayload = 64 << 10
+	// largeWindow holds a few seconds of writes, so that they go on while the writer's subscriber makes a snapshot.
+	largeWindow = 2048
 
 	importPayload = 128 << 10
 	importLine    = 100e6 // bits per second
@@ -103,6 +109,8 @@ func wanCases() []wanCase {
 		{name: "delay-load", rtt: matrix, perCenter: 2, payload: wanDefaultPayload, outstanding: 10_000, readDelay: wanReadDelay},
 		{name: "overwrite", cost: overwrites, rtt: matrix, perCenter: 1, payload: 64 << 10, outstanding: 256, seconds: 56, warmup: 4},
 		{name: "subscribers", cost: overwrites, rtt: matrix, perCenter: 1, payload: 64 << 10, outstanding: 256, seconds: 56, warmup: 4, subscribers: 4},
+		{name: "state-300mb", cost: largeState, state: 300e6, rtt: matrix, perCenter: 1, payload: largePayload, outstanding: largeWindow, ops: 400, seconds: compare.LargeTimeLimit},
+		{name: "state-1gb", cost: largeState, state: 1e9, rtt: matrix, perCenter: 1, payload: largePayload, outstanding: largeWindow, ops: 320, seconds: compare.LargeTimeLimit},
 		{name: "idle", cost: idleTraffic, rtt: matrix, perCenter: 1, payload: wanDefaultPayload, outstanding: 1, seconds: 60, warmup: compare.IdleWarmup},
 		{name: "far-leader", cost: farLeader, rtt: lopsided, perCenter: 1, payload: wanDefaultPayload, outstanding: 100, ops: 20, seconds: 5, warmup: 30},
 		{name: "restarts", cost: restarts, rtt: matrix, perCenter: 1, payload: wanDefaultPayload, outstanding: 3000, ops: 100, seconds: 8, warmup: 1},
@@ -145,6 +153,8 @@ func (o *wanOptions) plan(c wanCase, nodes int) load.Plan {
 	case overwrites:
 		p.State, p.Seconds = overwrittenState, max(p.Seconds, leastOverwrite-p.Warmup)
 		p.Rate = overwriteCount * overwrittenState / float64(p.Payload) / (p.Warmup + p.Seconds)
+	case largeState:
+		p.State, p.Warmup = c.state, 0
 	case farLeader:
 		p.Proposers = load.AtFollower
 	case restarts:
@@ -179,10 +189,15 @@ func isSkip(err error) bool {
 	return skipped || errors.Is(err, load.ErrUnsupported)
 }
 
-func (c *wanCase) countsBytes() bool { return c.cost == overwrites || c.cost == idleTraffic }
+func (c *wanCase) countsBytes() bool {
+	return c.cost == overwrites || c.cost == largeState || c.cost == idleTraffic
+}
 
 // setup chooses the peers' settings. Cases that count bytes or watch a site catch up need each node to get the changes.
 func (c *wanCase) setup() compare.Setup {
+	if c.cost == largeState {
+		return compare.LargeSetup
+	}
 	if c.countsBytes() || c.clients || c.fault == cutOff {
 		return compare.PlainSetup
 	}

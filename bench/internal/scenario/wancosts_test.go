@@ -81,6 +81,26 @@ func TestWANCosts(t *testing.T) {
 	}
 }
 
+// TestWANLargeState runs the case with a state of 8 MiB, whose snapshots are due after 64 MiB of writes.
+func TestWANLargeState(t *testing.T) {
+	long.Only(t)
+	needEmulation(t, wan.Namespaces)
+	const state = 8 << 20
+	shrink := func(cases []wanCase) []wanCase {
+		cases[0].state = state
+		return cases
+	}
+	results, out := measureSome(t, shrink, "-case", "state-300mb", "-ops", "150", "-dir", t.TempDir())
+	perByte, c := results[0].Traffic.PerByte, results[0].Cycle
+	if least := 1 + float64(state)/float64(c.Written); perByte < least || perByte > least+0.1 {
+		t.Errorf("%.3f WAN bytes per byte, want %.3f and the headers", perByte, least)
+	}
+	hasLongLog := c.Replayed > c.Written/2 && c.DistantDisk > c.Replayed && c.LargestDisk >= c.DistantDisk
+	if !hasLongLog || c.Restart <= 0 || c.RestartCPU <= 0 || !strings.Contains(out, "restart: current after") {
+		t.Errorf("%+v", c)
+	}
+}
+
 func TestCasesOnHosts(t *testing.T) {
 	t.Parallel()
 	var skipped []string
@@ -89,7 +109,7 @@ func TestCasesOnHosts(t *testing.T) {
 			skipped = append(skipped, c.name)
 		}
 	}
-	const want = "lossy killed-far cut-off link-cut one-way site-loss overwrite subscribers idle import import-full"
+	const want = "lossy killed-far cut-off link-cut one-way site-loss overwrite subscribers state-300mb state-1gb idle import import-full"
 	if got := strings.Join(slices.Compact(skipped), " "); got != want {
 		t.Errorf("skipped %s, want %s", got, want)
 	}

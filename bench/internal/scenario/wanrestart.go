@@ -82,15 +82,20 @@ func (c *processes) restart(ctx context.Context, i, successor int, sent uint64) 
 	if err := errors.Join(old.in.Close(), old.child.Wait()); err != nil {
 		return nil, fmt.Errorf("node %s: %w", old.name, err)
 	}
+	return &stopped.Result, c.startAgain(ctx, i, sent)
+}
+
+// startAgain starts a new process on the files of a node whose process has ended, after so many proposals.
+func (c *processes) startAgain(ctx context.Context, i int, sent uint64) error {
 	fresh, err := c.start(ctx, i)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	c.nodes[i] = fresh
 	join := c.joinRequest(i)
 	join.Sent = sent
 	_, err = fresh.ask(join)
-	return &stopped.Result, err
+	return err
 }
 
 // stepDown transfers leadership, if the node has it and the system leaves that to its operator.

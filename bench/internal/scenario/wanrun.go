@@ -130,6 +130,8 @@ func (r *wanRun) measure(ctx context.Context, leader *process) error {
 		return r.loadAndBreak(ctx, leader)
 	case r.cost == overwrites:
 		return r.overwrite(ctx, leader)
+	case r.cost == largeState:
+		return r.overwriteLarge(ctx, leader)
 	case r.cost == idleTraffic:
 		return r.idle(ctx)
 	case r.cost == farLeader:

@@ -231,6 +231,16 @@ func (c *cluster) Leader(structure int) (int, error) {
 	return 0, fmt.Errorf("structure %d: no node leads it", structure)
 }
 
+// NewestSnapshot implements remote.Snapshotter. Its index also counts the few entries that are no commands.
+func (c *cluster) NewestSnapshot(structure int) (index uint64) {
+	for n := range c.nodes {
+		if m := c.member(n, structure); m != nil {
+			index, _ = strconv.ParseUint(m.raft.Stats()["last_snapshot_index"], 10, 64) // always a number
+		}
+	}
+	return index
+}
+
 // lead waits until this member leads. Raft applies a new leader's first command after all earlier ones, so the
 // counter needs no Barrier.
 func (m *member) lead(ctx context.Context) (counter.Leader, error) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -28,6 +29,7 @@ func command() *cli.Command {
 			f.DurationVar(&s.commit, "commit-timeout", 0, "CommitTimeout, a `duration`; 0: the library's 50ms, and 2ms with proposers on followers")
 			f.Uint64Var(&s.snapshot, "snapshot-entries", snapshotEntries, "SnapshotThreshold, in `entries`; CopyCat's default is the same")
 			f.DurationVar(&s.interval, "snapshot-interval", 0, "SnapshotInterval, a `duration`; 0: the library's 2m, or 5s with a lowered -snapshot-entries")
+			f.Uint64Var(&s.trailing, "trailing-logs", 0, "TrailingLogs, in `entries`; 0: the library's 10,240, or a tenth of -snapshot-entries if that is less")
 			f.BoolVar(&s.counter, "counter", false, "run the FSM of bench takeover, which takes no load")
 		},
 		Settings: s.String,
@@ -41,7 +43,7 @@ const snapshotEntries = 100_000 // as CopyCat's default
 type settings struct {
 	cache, batch, inFlight int
 	segment                int
-	snapshot               uint64
+	snapshot, trailing     uint64
 	commit, interval       time.Duration
 	counter                bool
 }
@@ -86,5 +88,5 @@ func (s *settings) snapshotInterval() time.Duration {
 
 // trailingLogs is the default, but where large entries would fill the disk after a snapshot.
 func (s *settings) trailingLogs() uint64 {
-	return min(raft.DefaultConfig().TrailingLogs, s.snapshot/10)
+	return cmp.Or(s.trailing, min(raft.DefaultConfig().TrailingLogs, s.snapshot/10))
 }
