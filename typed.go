@@ -41,7 +41,7 @@ type TypedMachine[S, C, R any] struct {
 	//
 	// Without it, a copy is incomplete once it has skipped a change that it cannot decode, or dropped a JSON field that
 	// has a value. It keeps running, raises ConditionCopyIncomplete, and leaves snapshots to other subscribers. If none
-	// of them can produce one, it does so when the log has reached 512 MiB, a disk is nearly full, a key is rotated or
+	// of them can produce one, it does so after 448 MiB of further changes, or when a disk is nearly full, a key is rotated or
 	// a replica cannot continue otherwise. Fields are not checked with another codec, or inside a type that has its own JSON methods.
 	DiscardUnknown bool
 }
