@@ -108,10 +108,13 @@ func (g *Gossip) callLoop() {
 	}
 }
 
-// callTo returns what this node says when it contacts a peer.
-func (g *Gossip) callTo(peer string) call {
-	missing := countAddresses(g.contacts.missingSince(time.Time{}))
-	return call{from: g.address().String(), listed: slices.Contains(g.config.Peers, peer), missing: missing}
+// caller returns a scout that calls a seed.
+func (g *Gossip) caller(seed string) scoutFunc {
+	says, missing := g.stance(), countAddresses(g.contacts.missingSince(time.Time{}))
+	says.call = call{from: g.address().String(), listed: slices.Contains(g.config.Peers, seed), missing: missing}
+	return func(ctx context.Context, address string) (peer, error) {
+		return g.scoutWith(ctx, address, g.says.Load().meta, g.helloWith(says))
+	}
 }
 
 // countAddresses counts the places that are not names. Each node has one.
@@ -149,8 +152,9 @@ func (c *contacts) missingPeers(self netip.AddrPort) []string {
 	defer c.mu.Unlock()
 	present := func(a netip.AddrPort) bool { return a == self || c.answersLocked(a) }
 	return slices.DeleteFunc(slices.Clone(c.peers), func(peer string) bool {
+		leadsToPresent := func(a netip.AddrPort) bool { return present(a) || present(c.leads[seedAddress{peer, a}].to) }
 		address, err := netip.ParseAddrPort(peer)
-		return err == nil && present(address) || slices.ContainsFunc(c.resolved[peer], present)
+		return err == nil && leadsToPresent(address) || slices.ContainsFunc(c.resolved[peer], leadsToPresent)
 	})
 }
 

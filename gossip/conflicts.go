@@ -116,7 +116,7 @@ func (g *Gossip) Conflicts() []Conflict {
 	var all []Conflict
 	for key, s := range c.seen {
 		if !c.expired(key, s) && (key.kind != ForeignContact || s.repeated) {
-			all = append(all, Conflict{key.kind, key.address, s.err})
+			all = append(all, Conflict{key.kind, g.routes.show(key.address), g.routes.showError(s.err)})
 		}
 	}
 	slices.SortFunc(all, func(a, b Conflict) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Address, b.Address)) })

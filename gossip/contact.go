@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -34,7 +32,8 @@ var (
 // or at once if there is no address to contact; ErrWrongCluster if a given peer
 // belongs to another cluster than Config.Cluster and no other one to that, or, without
 // Config.Cluster, if the peers belong to two; ErrClosed.
-func (g *Gossip) Join(ctx context.Context) (id.Cluster, error) {
+func (g *Gossip) Join(ctx context.Context) (_ id.Cluster, err error) {
+	defer func() { err = g.routes.showError(err) }()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(g.ctx, cancel)()
@@ -195,9 +194,9 @@ func (g *Gossip) contactAll(ctx context.Context, peers []string, first bool) (id
 	return id.Cluster{}, errors.Join(faults...)
 }
 
-// lookUpSome is lookUp, but for others each time of a name that stands for very many.
+// lookUpSome is lookUpSeed, but for others each time of a name that stands for very many.
 func (g *Gossip) lookUpSome(ctx context.Context, peer string) ([]netip.AddrPort, error) {
-	addresses, err := lookUp(ctx, peer)
+	addresses, err := g.lookUpSeed(ctx, peer)
 	g.contacts.resolvedTo(peer, slices.Clone(addresses))
 	for len(addresses) > maxPerName {
 		i := g.contacts.pick(len(addresses))
@@ -206,54 +205,41 @@ func (g *Gossip) lookUpSome(ctx context.Context, peer string) ([]netip.AddrPort,
 	return addresses, err
 }
 
-// lookUp returns the addresses that host:port stands for.
-func lookUp(ctx context.Context, peer string) ([]netip.AddrPort, error) {
-	host, port, err := net.SplitHostPort(peer)
-	if err != nil {
-		return nil, err
-	}
-	n, err := strconv.ParseUint(port, 10, 16)
-	if err != nil {
-		return nil, err
-	}
-	found, err := resolve(ctx, host)
-	if err != nil {
-		return nil, fmt.Errorf("resolving %s: %w", peer, err)
-	}
-	addresses := make([]netip.AddrPort, 0, len(found))
-	for _, addr := range found {
-		addresses = append(addresses, netip.AddrPortFrom(addr, uint16(n)))
-	}
-	return addresses, nil
-}
-
 // contact finds out who is at an address of a peer, and joins it if it is right. It
 // returns the cluster joined, or zero without an error if there was nothing to contact.
 func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPort) (_ id.Cluster, err error) {
+	where := address.String()
+	if host, _, _ := splitHostPort(peer); g.routes.Single && g.routes.TLS && isName(host) {
+		where = peer // the nodes behind an ingress share its address
+	}
 	defer func() {
 		g.contacts.noteForeign(peer, err)
 		if !errors.Is(err, ErrWrongCluster) {
-			g.conflicts.resolve(ForeignPeer, address.String())
+			g.conflicts.resolve(ForeignPeer, where)
 		}
 		if isKeyMismatch(err) {
-			g.conflicts.note(OtherKey, address.String(), err)
+			g.conflicts.note(OtherKey, where, err)
 		} else if !errors.Is(err, context.Canceled) {
-			g.conflicts.resolve(OtherKey, address.String())
+			g.conflicts.resolve(OtherKey, where)
 		}
 	}()
+	from := seedAddress{peer, address}
 	switch {
 	case address == g.address():
 		g.contacts.disown(address)
 		return id.Cluster{}, nil
-	case g.contacts.answers(address):
+	case g.contacts.isPresent(from, g.address()):
 		return id.Cluster{}, nil
 	}
-	says := g.stance()
-	says.call = g.callTo(peer)
-	found, err := g.scoutWith(ctx, address.String(), g.says.Load().meta, g.helloWith(says))
+	found, address, err := g.scoutSeed(ctx, peer, address, g.caller(peer))
 	if err != nil {
 		return id.Cluster{}, err
 	}
+	defer func() {
+		if err == nil && (isAlias(found.at) || isAlias(address)) {
+			g.contacts.ledTo(from, found.at)
+		}
+	}()
 	mine := g.cluster()
 	switch {
 	case g.isDuplicate(found):
@@ -261,7 +247,7 @@ func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPor
 		return id.Cluster{}, g.duplicateAt(address.String())
 	case found.node == g.config.Node:
 		// It may lead elsewhere the next time, if it stands for several nodes.
-		g.contacts.disown(address)
+		g.contacts.disown(from.address)
 		return id.Cluster{}, nil
 	case found.cluster.IsZero():
 		return id.Cluster{}, fmt.Errorf("node %s at %s: %w", found.node, address, ErrPeerLooking)
@@ -273,20 +259,23 @@ func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPor
 		}
 		if slices.Contains(g.config.Peers, peer) {
 			err = fmt.Errorf("%w: %w", ErrWrongCluster, err)
-			if g.conflicts.note(ForeignPeer, address.String(), err) {
+			if g.conflicts.note(ForeignPeer, where, err) {
 				_, _ = g.scout(ctx, address.String()) // the other side reports the second contact
 			}
 			return id.Cluster{}, err
 		}
-		g.conflicts.note(ForeignContact, address.String(), fmt.Errorf("%w: %w", ErrWrongCluster, err))
-		g.contacts.disown(address)
+		g.conflicts.note(ForeignContact, where, fmt.Errorf("%w: %w", ErrWrongCluster, err))
+		if !isAlias(from.address) { // a name may lead to its node again
+			g.contacts.disown(from.address)
+		}
 		return id.Cluster{}, err
 	}
-	g.contacts.doubt(address.String(), false)
-	if address, err = g.entrance(ctx, found, address); err != nil {
+	g.contacts.doubt(from.address.String(), false)
+	entrance, err := g.entrance(ctx, found, address)
+	if err != nil {
 		return id.Cluster{}, err
 	}
-	return g.joinThrough(ctx, found.cluster, address)
+	return g.joinThrough(ctx, found.cluster, entrance)
 }
 
 // joinThrough joins the cluster through one of its members. A node that has no
@@ -394,7 +383,7 @@ func (g *Gossip) rememberLoop() {
 	remember := func() {
 		if now := g.contacts.addresses(); !slices.Equal(now, last) {
 			last = slices.Clone(now)
-			g.config.Remember(now)
+			g.config.Remember(g.routes.toStored(now))
 		}
 	}
 	for {

@@ -50,6 +50,7 @@ type contacts struct {
 	moving   map[string]bool             // addresses to which other nodes have moved
 	doubted  map[string]bool             // addresses of live members that do not answer
 	resolved map[string][]netip.AddrPort // the names among peers, as last resolved
+	leads    map[seedAddress]lead        // see ledTo
 	next     int                         // where the next round of contacts begins
 	foreign  error                       // ErrWrongCluster of a given peer, the latest found; nil: none is known
 	stranger string                      // that peer
@@ -66,7 +67,7 @@ func (c *contacts) init(peers, remembered []string, random *rand.Rand, now time.
 	c.lost = make(map[string]time.Time)
 	c.moving = make(map[string]bool)
 	c.doubted, c.resolved = make(map[string]bool), make(map[string][]netip.AddrPort)
-	c.quarrels = make(map[string]quarrel)
+	c.quarrels, c.leads = make(map[string]quarrel), make(map[seedAddress]lead)
 	for _, address := range remembered {
 		if len(c.lost) < maxRemembered && checkAddress(address) == nil {
 			c.lost[address] = now
@@ -150,6 +151,9 @@ func (c *contacts) moved(before, after member, now time.Time) {
 			c.lost[place] = now
 		}
 	}
+	if before.alive && (!after.alive || after.identity.incarnation != before.identity.incarnation) {
+		maps.DeleteFunc(c.leads, func(_ seedAddress, l lead) bool { return l.to == before.address })
+	}
 	if before.alive {
 		c.alive.Add(-1)
 	}
@@ -176,6 +180,7 @@ func (c *contacts) expire(now time.Time, forget time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.lost, func(_ string, at time.Time) bool { return now.Sub(at) > forget })
+	maps.DeleteFunc(c.leads, func(_ seedAddress, l lead) bool { return now.Sub(l.at) > leadLifetime })
 }
 
 // noteForeign notes what came of a contact with a peer. One that does not answer is what it was.

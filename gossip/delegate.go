@@ -50,6 +50,7 @@ func (d delegate) MergeRemoteState(b []byte, _ bool) {
 
 // NotifyAlive lets only live nodes of our own cluster in.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
+	misnamed := d.g.routes.learn(n)
 	if n.Name == d.g.name {
 		return nil // memberlist refutes what is said of ourselves
 	}
@@ -65,6 +66,8 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 	case m.cluster != mine:
 		d.g.counters.foreign.Add(1)
 		err = fmt.Errorf("%w: node %s at %s is of cluster %s, this node of %s", ErrWrongCluster, node, n.Address(), m.cluster, mine)
+	case misnamed != nil:
+		err = misnamed
 	case n.Address() == d.g.address().String():
 		// It was there before this node, and has not yet said where it is now. Or both
 		// have the same Hostname by mistake.
@@ -83,6 +86,9 @@ func (d delegate) NotifyAlive(n *memberlist.Node) error {
 // could keep a cluster from merging. It also refuses another process of this node:
 // where that is says nothing about where members locate this node.
 func (d delegate) NotifyMerge(peers []*memberlist.Node) error {
+	for _, n := range peers {
+		_ = d.g.routes.learn(n) // NotifyAlive refuses a node that is misnamed
+	}
 	if len(peers) == 1 && peers[0].Name == d.g.name && peers[0].Address() != d.g.address().String() {
 		if last := d.g.lastHome.Load(); last == nil || last.String() != peers[0].Address() { // not a scout of its own that a move overtook
 			d.g.sawDuplicate(peers[0].Address())
@@ -130,8 +136,8 @@ func (d delegate) event(n *memberlist.Node, alive bool) {
 	if err != nil {
 		return // NotifyAlive has let no such node in
 	}
-	ip, _ := netip.AddrFromSlice(n.Addr)
-	d.g.tracker.inbox.putEvent(nodeEvent{node: node, alive: alive, identity: m, address: netip.AddrPortFrom(ip.Unmap(), n.Port), list: d.list})
+	d.g.routes.list(advertisedBy(n), m)
+	d.g.tracker.inbox.putEvent(nodeEvent{node: node, alive: alive, identity: m, address: advertisedBy(n), list: d.list})
 }
 
 // NotifyConflict hears of two addresses for one name. If it is another node's, that

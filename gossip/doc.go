@@ -25,6 +25,7 @@
 //   - lookup.go: asking at once about a node that is in use but not known.
 //   - keys.go: encryption, which can be optional, and its keys.
 //   - sockets.go: UDP and TCP for memberlist.
+//   - routes.go, names.go, seeds.go, packets.go: nodes with a single port, which may be known only by name.
 //
 // # Membership
 //

@@ -22,12 +22,14 @@ const (
 	maxWitnesses    = 3  // members asked whether they reach another process of this node
 )
 
+var errVisited = errors.New("the address has been asked already")
+
 // checkLimit bounds CheckUnique. A start takes that much longer if an address drops packets.
 func (g *Gossip) checkLimit() time.Duration {
 	if g.config.Profile == WAN {
-		return 2 * time.Second
+		return g.withHandshake(2 * time.Second)
 	}
-	return time.Second
+	return g.withHandshake(time.Second)
 }
 
 // isDuplicate reports whether a scout has found another process with this node's ID.
@@ -47,7 +49,8 @@ func (e *env) sawDuplicate(address string) {
 // CheckUnique returns ErrDuplicateNode if another process with this node's ID answers at this
 // node's advertised address or at one of Config.Addresses. If this node is not at the first of
 // those, it also looks wherever its peers locate it. Call it before Found: it changes nothing
-// in the cluster. It takes at most a second, with the WAN profile two.
+// in the cluster. It takes at most a second, with the WAN profile two, and twice that with a
+// single port and TLS.
 func (g *Gossip) CheckUnique(ctx context.Context) error {
 	if !g.enter() {
 		return fmt.Errorf("checking the node ID: %w", ErrClosed)
@@ -59,35 +62,41 @@ func (g *Gossip) CheckUnique(ctx context.Context) error {
 	duplicate := make(chan error, 1)
 	var work sync.WaitGroup
 	var visited sync.Map
-	var visit func(address string)
-	visit = func(address string) {
+	// scout asks each address once. A seed's name may make several of one IP address.
+	scout := func(ctx context.Context, address string) (peer, error) {
 		if _, again := visited.LoadOrStore(address, true); again {
-			return
+			return peer{}, errVisited
 		}
+		return g.scoutAs(ctx, address, address != own)
+	}
+	var visit func(seed string, address netip.AddrPort)
+	visit = func(seed string, address netip.AddrPort) {
 		work.Go(func() {
-			found, err := g.scoutAs(ctx, address, address != own)
+			found, via, err := g.scoutSeed(ctx, seed, address, scout)
 			switch {
 			case err != nil:
 			case g.isDuplicate(found):
 				select {
-				case duplicate <- g.duplicateAt(address):
+				case duplicate <- g.routes.showError(g.duplicateAt(via.String())):
 				default:
 				}
 				cancel()
 			case moved && found.cluster == g.cluster() && found.holds.IsValid():
-				visit(found.holds.String())
+				visit("", found.holds)
 			}
 		})
 	}
-	for _, address := range append([]string{own}, g.config.Addresses...) {
-		visit(address)
+	for _, text := range append([]string{own}, g.config.Addresses...) {
+		if address, err := netip.ParseAddrPort(text); err == nil {
+			visit("", address)
+		}
 	}
 	if moved {
 		for _, peer := range g.contacts.candidates(maxCheckedPeers) {
 			work.Go(func() {
 				addresses, _ := g.lookUpSome(ctx, peer) // the contact loop reports what does not resolve
 				for _, address := range addresses {
-					visit(address.String())
+					visit(peer, address)
 				}
 			})
 		}

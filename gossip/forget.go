@@ -8,7 +8,11 @@ func (g *Gossip) Places(node id.Node) []string {
 	g.tracker.mu.RLock()
 	defer g.tracker.mu.RUnlock()
 	if m := g.tracker.members[node]; m != nil {
-		return m.places()
+		places := m.places()
+		for i := range places {
+			places[i] = g.routes.show(places[i])
+		}
+		return places
 	}
 	return nil
 }
@@ -30,7 +34,10 @@ func (g *Gossip) Forget(node id.Node, places ...string) bool {
 		g.tracker.directory.forget(node)
 		g.tracker.notifyLocked()
 	}
-	g.contacts.forget(places)
+	for _, place := range places {
+		g.contacts.forget([]string{place, g.routes.hide(place)})
+	}
+	g.contacts.addressesChanged()
 	return true
 }
 
@@ -41,5 +48,4 @@ func (c *contacts) forget(places []string) {
 	for _, place := range places {
 		delete(c.lost, place)
 	}
-	c.addressesChanged()
 }

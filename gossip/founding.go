@@ -88,7 +88,8 @@ const remindWaiting = 30 * time.Second
 // AwaitFounding waits until a peer is a member of a cluster, which the caller then joins, or until this node is to
 // found one, which it reports. Without Founding.Expect it waits only while a peer announces Founding.Alone, or for as
 // long as peers with Founding.Expect need, and returns ErrNoCluster otherwise. More voting nodes than expected are ErrConfig.
-func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, _ error) {
+func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, err error) {
+	defer func() { err = g.routes.showError(err) }()
 	if !g.enter() {
 		return false, fmt.Errorf("founding: %w", ErrClosed)
 	}
@@ -138,7 +139,7 @@ func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, _ error) {
 			logged, loggedAt = waiting, time.Now()
 		}
 		if tell := g.config.Founding.Waiting; tell != nil {
-			tell(waiting)
+			tell(g.routes.show(waiting))
 		}
 		_ = g.pause(ctx, g.timing.pause/2) // the next poll ends with ctx
 	}

@@ -59,6 +59,7 @@ type env struct {
 	since  time.Time
 	log    *slog.Logger
 	ctx    context.Context // ends with Close
+	routes *routes
 
 	// instance tells this process from one on a copy of its data directory, which has the
 	// same ID and incarnation. So it is drawn from nothing that is in there; it is not 0.
@@ -84,13 +85,13 @@ type member struct {
 }
 
 // places are where a member may be found, as host:port: its address, and the name that
-// it goes by, which still leads to it when it comes back at another address.
+// it goes by, which still leads to it when it comes back at another address. An alias is both in one.
 func (m *member) places() []string {
 	if !m.address.IsValid() {
 		return nil // not seen yet
 	}
 	places := []string{m.address.String()}
-	if host := m.identity.host; host != "" && net.ParseIP(host) == nil {
+	if host := m.identity.host; host != "" && net.ParseIP(host) == nil && !isAlias(m.address) {
 		places = append(places, net.JoinHostPort(host, strconv.Itoa(int(m.address.Port()))))
 	}
 	return places
@@ -222,6 +223,19 @@ func (g *Gossip) Node(node id.Node) (Node, bool) {
 	return m.node(node), true
 }
 
+// locate returns the address or alias of a known node.
+func (g *Gossip) locate(node id.Node) (netip.AddrPort, bool) {
+	if node == g.config.Node {
+		return g.address(), true
+	}
+	g.tracker.mu.RLock()
+	defer g.tracker.mu.RUnlock()
+	if m := g.tracker.members[node]; m != nil {
+		return m.address, true
+	}
+	return netip.AddrPort{}, false
+}
+
 // Nodes returns every known node of this cluster by ID, self included, and dead
 // ones for a while. The slice is the caller's.
 func (g *Gossip) Nodes() []Node {
@@ -246,8 +260,12 @@ func (m *member) node(node id.Node) Node {
 	if host == "" {
 		host = m.address.Addr().String()
 	}
+	address := m.address.String()
+	if isAlias(m.address) {
+		address = joinHostPort(host, m.address.Port())
+	}
 	return Node{
-		ID: node, Incarnation: m.identity.incarnation, Address: m.address.String(),
+		ID: node, Incarnation: m.identity.incarnation, Address: address,
 		Transport:  net.JoinHostPort(host, strconv.Itoa(m.identity.transportPort)),
 		DataCenter: m.identity.dataCenter, Rack: m.identity.rack, Capacity: m.identity.capacity, Version: m.identity.version,
 		Alive: m.alive, Left: m.identity.leaving, Since: m.since,
@@ -312,7 +330,7 @@ func (g *Gossip) Rebuilt() map[id.Structure]id.Incarnation {
 
 // WrongCluster is ErrWrongCluster while a peer that was given belongs to another cluster, and
 // nil otherwise.
-func (g *Gossip) WrongCluster() error { return g.contacts.wrongCluster() }
+func (g *Gossip) WrongCluster() error { return g.routes.showError(g.contacts.wrongCluster()) }
 
 // Changed returns a channel that is closed at the next change of the nodes or
 // of the directory. To miss nothing, take the channel first, then look, then

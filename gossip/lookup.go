@@ -157,11 +157,11 @@ func (g *Gossip) askAbout(suspect id.Node, round int) {
 
 // startPushPull runs pushPull in the background, unless one with that member is in flight.
 func (g *Gossip) startPushPull(n Node) {
+	address, known := g.locate(n.ID)
 	l := &g.lookups
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	address, err := netip.ParseAddrPort(n.Address)
-	if err != nil || l.asking[n.ID] {
+	if !known || l.asking[n.ID] {
 		return
 	}
 	l.asking[n.ID] = true

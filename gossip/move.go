@@ -18,7 +18,7 @@ import (
 
 // followName has this node move along with its host name, until Close.
 func (g *Gossip) followName() {
-	if g.config.AdvertiseHost == "" || net.ParseIP(g.config.AdvertiseHost) != nil {
+	if g.config.AdvertiseHost == "" || net.ParseIP(g.config.AdvertiseHost) != nil || isAlias(g.address()) {
 		return
 	}
 	for g.pause(g.ctx, g.timing.rejoin) == nil {
@@ -37,7 +37,7 @@ func (g *Gossip) newAddress() (netip.AddrPort, bool) {
 	ctx, cancel := context.WithTimeout(g.ctx, resolveTimeout)
 	defer cancel()
 	now := g.address()
-	named, err := lookUp(ctx, net.JoinHostPort(g.config.AdvertiseHost, strconv.Itoa(int(now.Port()))))
+	named, err := g.lookUp(ctx, net.JoinHostPort(g.config.AdvertiseHost, strconv.Itoa(int(now.Port()))))
 	if err != nil || slices.Contains(named, now) {
 		return netip.AddrPort{}, false
 	}
@@ -213,7 +213,11 @@ func (g *Gossip) isHere(address *net.TCPAddr) bool {
 // brings it the incarnation that memberlist has given to it, without which the second
 // one would not be believed.
 func (g *Gossip) farewell(ctx context.Context, former *net.TCPAddr, member netip.AddrPort) error {
-	d := &scoutDelegate{name: g.name, meta: g.says.Load().meta, hello: g.hello()}
+	meta, err := g.metaAt(former.AddrPort(), g.says.Load().identity)
+	if err != nil {
+		return err
+	}
+	d := &scoutDelegate{name: g.name, meta: meta, hello: g.hello(), routes: g.routes}
 	m, err := newScout(g.scoutConfig(), &dialOnly{lent: lent{NodeAwareTransport: g.network, at: former}, ctx: ctx}, d, g.log)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"context"
 	"errors"
 	"net"
 	"time"
@@ -15,17 +16,24 @@ const pingPatience = time.Second
 
 // Responds reports whether a node answers on its gossip port now. Node.Alive takes much longer to
 // change, above all when few nodes are left to confirm a suspicion. For a silent node the call takes
-// a second, or the profile's probe timeout.
+// a second (two with a single port and TLS), or the profile's probe timeout.
 func (g *Gossip) Responds(node id.Node) (responds bool) {
 	other, known := g.Node(node)
-	address, err := net.ResolveUDPAddr("udp", other.Address) // an IP address
-	if !known || err != nil || !g.enter() {
+	address, located := g.locate(node)
+	if !known || !located || !g.enter() {
 		return false
 	}
 	defer g.owned.Done()
-	defer func() { g.contacts.doubt(other.Address, !responds && !other.NonVoting) }()
+	defer func() { g.contacts.doubt(address.String(), !responds && !other.NonVoting) }()
+	if g.routes.Single || g.routes.isSingle(address) {
+		// Packets may have no way back, or wait in a stream that a proxy has lost. A new connection has neither fault.
+		ctx, cancel := context.WithTimeout(g.ctx, max(g.withHandshake(pingPatience), g.config.Profile.memberlist().ProbeTimeout))
+		defer cancel()
+		found, err := g.scoutAs(ctx, address.String(), true)
+		return err == nil && found.node == node
+	}
 	for began := time.Now(); time.Since(began) < pingPatience && g.ctx.Err() == nil; {
-		_, err := g.list.Load().Ping(node.String(), address)
+		_, err := g.list.Load().Ping(node.String(), net.UDPAddrFromAddrPort(address))
 		if _, timedOut := errors.AsType[memberlist.NoPingResponseError](err); !timedOut {
 			return err == nil
 		}

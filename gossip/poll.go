@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 // reply is the outcome of asking one address of a configured peer.
 type reply struct {
 	address netip.AddrPort
+	routed  netip.AddrPort // the alias through which it was asked, if any. Unlike address, no other peer has it
 	peer
 	err error
 }
@@ -28,7 +30,7 @@ func (g *Gossip) poll(ctx context.Context, b *ballot) {
 		work.Go(func() {
 			resolving, done := context.WithTimeout(ctx, resolveTimeout)
 			defer done()
-			addresses, err := lookUp(resolving, name)
+			addresses, err := g.lookUpSeed(resolving, name)
 			if err != nil {
 				replies[i] = []reply{{err: err}}
 				return
@@ -36,11 +38,14 @@ func (g *Gossip) poll(ctx context.Context, b *ballot) {
 			replies[i] = make([]reply, len(addresses))
 			for j, address := range addresses {
 				work.Go(func() {
-					p, err := g.ask(ctx, address)
+					p, via, err := g.askSeed(ctx, name, address)
 					if err == nil && !p.cluster.IsZero() {
-						_, err = g.entrance(ctx, p, address)
+						_, err = g.entrance(ctx, p, via)
 					}
-					replies[i][j] = reply{address, p, err}
+					replies[i][j] = reply{address: address, peer: p, err: err}
+					if isAlias(via) {
+						replies[i][j].routed = via
+					}
 					if err == nil && !p.cluster.IsZero() {
 						cancel()
 					}
@@ -58,12 +63,18 @@ func (g *Gossip) poll(ctx context.Context, b *ballot) {
 
 // ask finds out who is at an address, which may be this node's own.
 func (g *Gossip) ask(ctx context.Context, address netip.AddrPort) (peer, error) {
+	found, _, err := g.askSeed(ctx, "", address)
+	return found, err
+}
+
+// askSeed is ask for an address of a seed. Its results are those of scoutSeed.
+func (g *Gossip) askSeed(ctx context.Context, seed string, address netip.AddrPort) (peer, netip.AddrPort, error) {
 	if address == g.address() { // behind NAT it may not reach itself
-		return peer{node: g.config.Node, stance: g.stance()}, nil
+		return peer{node: g.config.Node, stance: g.stance()}, address, nil
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, g.timing.contact, fmt.Errorf("no answer within %v", g.timing.contact))
 	defer cancel()
-	return g.scout(ctx, address.String())
+	return g.scoutSeed(ctx, seed, address, g.scout)
 }
 
 // add enters the replies of one configured peer.
@@ -71,7 +82,7 @@ func (b *ballot) add(name string, replies []reply) {
 	complete := allNodesAnswered(replies)
 	for _, r := range replies {
 		if len(replies) > 1 {
-			name = r.address.String()
+			name = cmp.Or(r.routed, r.address).String()
 		}
 		switch {
 		case r.err == nil && r.cluster.IsZero():

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/oneport"
 	"github.com/hashicorp/go-multierror"
 	"github.com/hashicorp/memberlist"
 )
@@ -32,11 +33,18 @@ var errNotOurs = errors.New("what answers is no copycat node")
 // for nodes has been given instead of the one for gossip.
 var errNotGossip = errors.New("what answers does not gossip: peers are given by their gossip port")
 
+// unanswered is the failure of an exchange that has connected and received nothing.
+type unanswered struct{ error }
+
+// Unwrap adds oneport.ErrNoGossip to the cause.
+func (e unanswered) Unwrap() []error { return []error{e.error, oneport.ErrNoGossip} }
+
 // peer is what a scout learned.
 type peer struct {
 	node    id.Node
-	cluster id.Cluster // zero: it looks for one itself
-	self    bool       // it is this very process
+	cluster id.Cluster     // zero: it looks for one itself
+	self    bool           // it is this very process
+	at      netip.AddrPort // the address that it advertises
 	view
 	stance
 }
@@ -46,6 +54,7 @@ type view struct {
 	holds  netip.AddrPort             // this node; zero: nowhere, or as dead
 	others []netip.AddrPort           // at most maxWitnesses other nodes
 	voting map[id.Node]netip.AddrPort // the voting members, the peer included
+	all    map[string]netip.AddrPort  // all of them by memberlist's name, likewise
 }
 
 // scout finds out who answers at ip:port.
@@ -56,19 +65,31 @@ func (g *Gossip) scout(ctx context.Context, address string) (peer, error) {
 // scoutAs is scout. An anonymous one claims no cluster, so no member takes its address for this node's.
 func (g *Gossip) scoutAs(ctx context.Context, address string, anonymous bool) (peer, error) {
 	if anonymous {
-		return g.scoutWith(ctx, address, []byte{formatVersion}, nil)
+		meta, err := g.metaAt(g.address(), identity{})
+		if err != nil {
+			return peer{}, err
+		}
+		return g.scoutWith(ctx, address, meta, nil)
 	}
 	return g.scoutWith(ctx, address, g.says.Load().meta, g.hello())
 }
 
+// metaAt encodes the metadata of a scout that advertises an address. An alias needs its name beside it.
+func (g *Gossip) metaAt(address netip.AddrPort, m identity) ([]byte, error) {
+	if to, named := g.routes.find(address.Addr()); named {
+		m.host, m.name = to.host, "" // the two share their space
+	}
+	return m.encode()
+}
+
 func (g *Gossip) scoutWith(ctx context.Context, address string, meta, hello []byte) (peer, error) {
-	d := &scoutDelegate{name: g.name, meta: meta, hello: hello}
+	d := &scoutDelegate{name: g.name, meta: meta, hello: hello, routes: g.routes}
 	dials := &dialOnly{lent: lent{NodeAwareTransport: g.network, at: net.TCPAddrFromAddrPort(g.address())}, ctx: ctx}
 	h, seen, err := d.exchange(g.scoutConfig(), dials, address, g.log)
 	if err != nil {
 		return peer{}, fmt.Errorf("contacting %s: %w", address, err)
 	}
-	return peer{h.node, h.cluster, h.instance == g.instance, seen, h.stance}, nil
+	return peer{h.node, h.cluster, h.instance == g.instance, seen.all[h.node.String()], seen, h.stance}, nil
 }
 
 func (g *Gossip) scoutConfig() *memberlist.Config {
@@ -93,6 +114,8 @@ func (d *scoutDelegate) exchange(c *memberlist.Config, dials *dialOnly, address 
 		return fail(context.Cause(ctx))
 	case err != nil && dials.foreign.Load():
 		return fail(fmt.Errorf("%w: %w", errNotGossip, plainError(err)))
+	case err != nil && dials.unanswered.Load():
+		return fail(unanswered{plainError(err)})
 	case err != nil:
 		return fail(plainError(err))
 	}
@@ -137,15 +160,14 @@ func plainError(err error) error {
 
 // scoutDelegate keeps the first state that the peer sends, and where the peer locates this node.
 type scoutDelegate struct {
-	name  string
-	meta  []byte
-	hello []byte
+	name   string
+	meta   []byte
+	hello  []byte
+	routes *routes // learns the names of the nodes
 
 	mu    sync.Mutex
 	state []byte // guarded by mu
 	seen  view   // likewise
-
-	live map[id.Node]netip.AddrPort // likewise; if it is not nil, it gets all live nodes instead of seen.others
 }
 
 func (d *scoutDelegate) received() ([]byte, view) {
@@ -157,20 +179,17 @@ func (d *scoutDelegate) received() ([]byte, view) {
 func (d *scoutDelegate) NotifyMerge(nodes []*memberlist.Node) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.seen.all = make(map[string]netip.AddrPort, len(nodes))
 	for _, n := range nodes {
-		ip, ok := netip.AddrFromSlice(n.Addr)
-		address := netip.AddrPortFrom(ip.Unmap(), n.Port)
-		if !ok || n.State != memberlist.StateAlive && n.State != memberlist.StateSuspect {
+		address, isLive := advertisedBy(n), n.State == memberlist.StateAlive || n.State == memberlist.StateSuspect
+		if !address.IsValid() || !isLive || d.routes.learn(n) != nil {
 			continue
 		}
+		d.seen.all[n.Name] = address
 		d.seen.noteVoter(n, address)
 		switch {
 		case n.Name == d.name:
 			d.seen.holds = address
-		case d.live != nil:
-			if node, err := id.ParseNode(n.Name); err == nil {
-				d.live[node] = address
-			}
 		case len(d.seen.others) < maxWitnesses:
 			d.seen.others = append(d.seen.others, address)
 		}
@@ -220,8 +239,9 @@ func (t *lent) Shutdown() error                                     { return nil
 // incoming streams are the node's own.
 type dialOnly struct {
 	lent
-	ctx     context.Context
-	foreign atomic.Bool // what was connected to speaks another protocol
+	ctx        context.Context
+	foreign    atomic.Bool // what was connected to speaks another protocol
+	unanswered atomic.Bool // it has sent nothing
 }
 
 func (t *dialOnly) WriteTo([]byte, string) (time.Time, error) { return time.Now(), nil }
@@ -240,20 +260,21 @@ func (t *dialOnly) DialAddressTimeout(a memberlist.Address, timeout time.Duratio
 		return nil, err
 	}
 	conn, err := dialContext(t.ctx, t.NodeAwareTransport, a, timeout)
+	t.unanswered.Store(err == nil || errors.Is(err, oneport.ErrNoGossip))
 	if err != nil {
 		return nil, err
 	}
 	untie := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
-	return &tiedConn{Conn: conn, untie: untie, foreign: &t.foreign}, nil
+	return &tiedConn{Conn: conn, untie: untie, dials: t}, nil
 }
 
 // tiedConn is a connection that a context closes, unless it was closed before. It
 // looks at the first byte that comes.
 type tiedConn struct {
 	net.Conn
-	untie   func() bool
-	foreign *atomic.Bool
-	heard   bool // read by the one goroutine that reads
+	untie func() bool
+	dials *dialOnly
+	heard bool // read by the one goroutine that reads
 }
 
 // What memberlist's streams begin with (its net.go): the type of a message, or of a
@@ -267,7 +288,8 @@ func (c *tiedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 && !c.heard {
 		c.heard = true
-		c.foreign.Store(b[0] > lastMessageType && b[0] != labelType)
+		c.dials.unanswered.Store(false)
+		c.dials.foreign.Store(b[0] > lastMessageType && b[0] != labelType)
 	}
 	return n, err
 }

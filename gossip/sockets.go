@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/copycat-replication/copycat/internal/sys/errno"
+	"github.com/copycat-replication/copycat/internal/sys/oneport"
 	"github.com/copycat-replication/copycat/internal/sys/vnet"
 	"github.com/copycat-replication/copycat/security"
 )
@@ -50,7 +51,8 @@ type Network interface {
 type sockets struct {
 	network   Network
 	tcp       net.Listener
-	udp       net.PacketConn
+	udp       net.PacketConn // may be nil with a single port
+	streamed  *packetStreams // for nodes with a single port
 	advertise netip.Addr
 	port      int
 	key       security.Stage // unless it is Off, what comes is screened: see screen.go
@@ -97,15 +99,42 @@ func listenOnce(network Network, address string, port int, advertise netip.Addr,
 	if err != nil {
 		return nil, errors.Join(bindError("UDP", address, port, err), tcp.Close())
 	}
+	return newSockets(network, tcp, udp, netip.AddrPortFrom(advertise, uint16(port)), key), nil
+}
+
+// listenOnSinglePort takes the streams from the transport's port. UDP on that port only serves peers with two ports.
+func (g *Gossip) listenOnSinglePort(network Network, address string, port int, advertise netip.Addr, key security.Stage) (*sockets, error) {
+	where := net.JoinHostPort(address, strconv.Itoa(port))
+	tcp, err := network.Listen(where)
+	if err != nil {
+		return nil, bindError("TCP", address, port, err)
+	}
+	var udp net.PacketConn
+	if !g.routes.IsProgramsOwn() {
+		if udp, err = network.ListenPacket(where); err != nil {
+			g.log.Warn("no UDP socket on the single port: gossip with nodes that have two ports falls back to TCP", "error", err)
+		}
+	}
+	return newSockets(network, tcp, udp, netip.AddrPortFrom(advertise, uint16(port)), key), nil
+}
+
+func newSockets(network Network, tcp net.Listener, udp net.PacketConn, at netip.AddrPort, key security.Stage) *sockets {
 	s := &sockets{
-		network: network, tcp: tcp, udp: udp, advertise: advertise, port: port, key: key,
+		network: network, tcp: tcp, udp: udp, advertise: at.Addr(), port: int(at.Port()), key: key,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 		dialed: make(map[*stream]struct{}), cut: make(map[*stream]struct{}),
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
+	routes, ok := network.(*routes)
+	if !ok {
+		routes = newRoutes(network, LAN.timing())
+	}
+	s.streamed = &packetStreams{ctx: s.ctx, routes: routes, deliver: s.deliver, queues: make(map[netip.AddrPort]chan []byte)}
 	s.readers.Go(s.accept)
-	s.readers.Go(s.receive)
-	return s, nil
+	if udp != nil {
+		s.readers.Go(s.receive)
+	}
+	return s
 }
 
 func bindError(protocol, address string, port int, err error) error {
@@ -127,6 +156,10 @@ func (s *sockets) accept() {
 			case <-time.After(50 * time.Millisecond):
 				continue
 			}
+		}
+		if sorted, ok := conn.(*oneport.Conn); ok && sorted.CarriesPackets() {
+			s.streamed.accept(conn)
+			continue
 		}
 		tracked, err := s.track(conn, true)
 		if err != nil {
@@ -153,17 +186,19 @@ func (s *sockets) receive() {
 				continue
 			}
 		}
-		screened := screenPacket(buf[:n], s.key)
-		if len(screened) == 0 {
-			continue
-		}
-		// memberlist keeps the packet beyond this round.
-		packet := &memberlist.Packet{Buf: slices.Clone(screened), From: from, Timestamp: time.Now()}
-		select {
-		case s.packets <- packet:
-		case <-s.ctx.Done():
-			return
-		}
+		s.deliver(buf[:n], from)
+	}
+}
+
+// deliver passes a copy of a packet to memberlist, which keeps it.
+func (s *sockets) deliver(packet []byte, from net.Addr) {
+	screened := screenPacket(packet, s.key)
+	if len(screened) == 0 {
+		return
+	}
+	select {
+	case s.packets <- &memberlist.Packet{Buf: slices.Clone(screened), From: from, Timestamp: time.Now()}:
+	case <-s.ctx.Done():
 	}
 }
 
@@ -181,7 +216,12 @@ func (s *sockets) WriteToAddress(b []byte, a memberlist.Address) (time.Time, err
 	if err != nil {
 		return time.Time{}, err
 	}
-	_, err = s.udp.WriteTo(b, net.UDPAddrFromAddrPort(netip.AddrPortFrom(to.Addr().Unmap(), to.Port())))
+	switch to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port()); {
+	case s.streamed.routes.isSingle(to):
+		s.streamed.send(to, b)
+	case s.udp != nil: // or else the packet is lost, and memberlist falls back to TCP
+		_, err = s.udp.WriteTo(b, net.UDPAddrFromAddrPort(to))
+	}
 	return time.Now(), err
 }
 
@@ -217,8 +257,12 @@ func (s *sockets) dial(ctx context.Context, a memberlist.Address, timeout time.D
 // has let go of all of them. memberlist still reads the channels meanwhile.
 func (s *sockets) Shutdown() error {
 	s.stop()
-	err := errors.Join(s.tcp.Close(), s.udp.Close())
+	err := s.tcp.Close()
+	if s.udp != nil {
+		err = errors.Join(err, s.udp.Close())
+	}
 	s.readers.Wait()
+	s.streamed.wait()
 	s.mu.Lock()
 	s.closed = true
 	open := slices.Concat(s.inbound, slices.Collect(maps.Keys(s.dialed)))

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/sys/vnet"
 	"github.com/hashicorp/memberlist"
 )
 
@@ -65,8 +64,12 @@ func Start(config Config) (*Gossip, error) {
 
 func newGossip(config Config) *Gossip {
 	config.Peers = slices.Clone(config.Peers)
-	config.Remembered = slices.Clone(config.Remembered)
+	routes := newRoutes(config.Network, config.Profile.timing())
+	config.Remembered = routes.fromStored(config.Remembered)
 	config.Addresses = slices.Clone(config.Addresses)
+	for i, address := range config.Addresses {
+		config.Addresses[i] = routes.hide(address)
+	}
 	config.Key = slices.Clone(config.Key)
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	if config.BindAddress == "" {
@@ -78,7 +81,7 @@ func newGossip(config Config) *Gossip {
 	g := &Gossip{
 		env: env{
 			config: config, timing: config.Profile.timing(), name: config.Node.String(), since: time.Now(),
-			log: config.Logger, instance: rand.Uint64() | 1,
+			log: slog.New(showingHandler{config.Logger.Handler(), routes}), instance: rand.Uint64() | 1, routes: routes,
 		},
 		done: make(chan struct{}), staying: make(chan struct{}, 1),
 	}
@@ -114,13 +117,15 @@ func (g *Gossip) bind() error {
 		}
 		g.network, home = handed{t}, netip.AddrPortFrom(addr.Unmap(), uint16(port))
 	} else {
-		ctx, cancel := context.WithTimeout(g.ctx, resolveTimeout)
-		defer cancel()
-		addr, err := advertised(ctx, cmp.Or(g.config.AdvertiseAddress, g.config.AdvertiseHost), g.config.BindAddress)
+		addr, err := g.ownAddr()
 		if err != nil {
 			return err
 		}
-		s, err := listen(cmp.Or[Network](g.config.Network, vnet.OS{}), g.config.BindAddress, g.config.BindPort, addr, g.config.keyStage())
+		open := listen
+		if g.routes.Single {
+			open = g.listenOnSinglePort
+		}
+		s, err := open(g.routes, g.config.BindAddress, g.config.BindPort, addr, g.config.keyStage())
 		if err != nil {
 			return err
 		}
@@ -129,6 +134,16 @@ func (g *Gossip) bind() error {
 	home = netip.AddrPortFrom(home.Addr(), cmp.Or(uint16(g.config.AdvertisePort), home.Port()))
 	g.home.Store(&home)
 	return nil
+}
+
+// ownAddr returns the IP address or the alias under which this node gossips.
+func (g *Gossip) ownAddr() (netip.Addr, error) {
+	if g.routes.Single && isName(g.config.AdvertiseHost) {
+		return g.routes.add(route{host: g.config.AdvertiseHost}, 0).Addr(), nil
+	}
+	ctx, cancel := context.WithTimeout(g.ctx, resolveTimeout)
+	defer cancel()
+	return advertised(ctx, cmp.Or(g.config.AdvertiseAddress, g.config.AdvertiseHost), g.config.BindAddress)
 }
 
 // newMemberlist makes the node's memberlist of that number, at that address.

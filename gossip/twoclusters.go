@@ -26,15 +26,15 @@ func (g *Gossip) refuseTwoClusters(ctx context.Context, peers []string) ([]strin
 	if !g.enter() {
 		return nil, fmt.Errorf("joining: %w", ErrClosed)
 	}
-	ctx, cancel := context.WithTimeout(ctx, agreeLimit)
+	ctx, cancel := context.WithTimeout(ctx, g.withHandshake(agreeLimit))
 	defer cancel()
 	var mu sync.Mutex // guards those below
 	var first id.Cluster
 	var who string
 	var two error
 	var answered []string
-	ask := func(address netip.AddrPort) {
-		p, err := g.scout(ctx, address.String()) // joining says what is wrong with this one
+	ask := func(seed string, address netip.AddrPort) {
+		p, address, err := g.scoutSeed(ctx, seed, address, g.scout) // joining says what is wrong with this one
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil && !p.cluster.IsZero() {
@@ -52,9 +52,9 @@ func (g *Gossip) refuseTwoClusters(ctx context.Context, peers []string) ([]strin
 	var work sync.WaitGroup
 	for _, peer := range peers { // those that are still asked when ctx ends are left to Close
 		work.Go(func() {
-			addresses, _ := lookUp(ctx, peer) // as above
+			addresses, _ := g.lookUpSeed(ctx, peer) // as above
 			for _, a := range addresses {
-				work.Go(func() { ask(a) })
+				work.Go(func() { ask(peer, a) })
 			}
 		})
 	}

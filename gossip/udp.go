@@ -87,6 +87,7 @@ func (w *udpWatch) results() map[id.Node]udpCheck {
 func (g *Gossip) watchUDP() {
 	for wait := g.timing.pause; g.pause(g.ctx, wait) == nil; {
 		live, checks := g.tracker.liveMembers(), make(map[id.Node]udpCheck)
+		maps.DeleteFunc(live, func(_ id.Node, m member) bool { return g.routes.Single && g.routes.isSingle(m.address) }) // they use no UDP
 		maps.Copy(checks, g.udp.results())
 		maps.DeleteFunc(checks, func(node id.Node, _ udpCheck) bool { return !live[node].alive })
 		if wait = g.timing.contact; len(live) == 0 {

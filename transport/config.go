@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/oneport"
 	"github.com/copycat-replication/copycat/security"
 )
 
@@ -208,6 +209,9 @@ func (c Config) withDefaults() Config {
 	c.BackoffMax = cmp.Or(c.BackoffMax, max(2*time.Second, c.BackoffMin))
 	if c.Network == nil {
 		c.Network = tcp{}
+	}
+	if port, ok := c.Network.(*oneport.Port); ok {
+		c.Network = singlePort{port}
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.random = cmp.Or(c.random, rand.Reader)

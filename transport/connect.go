@@ -254,7 +254,7 @@ func (t *Transport) shakeHands(ctx context.Context, me *identity, raw net.Conn, 
 	}
 	c := newConn(raw, secured, t.cfg.MaxFrame, buffer)
 	c.remote, err = me.dialHandshake(c, node, use, t.cfg.IdleTimeout)
-	c.remote.at = endpoint{raw.RemoteAddr().String(), address}
+	c.remote.at = t.endpointOf(raw, address)
 	if !stop() && err == nil {
 		err = ctx.Err() // the connection is being closed
 	}
@@ -353,9 +353,13 @@ func (t *Transport) accept(raw net.Conn) (*conn, remoteNode, error) {
 	if err := raw.SetDeadline(time.Now().Add(t.cfg.HandshakeTimeout)); err != nil {
 		return nil, remoteNode{}, err
 	}
-	secured, isTLS := raw, t.cfg.TLS != nil
+	secured, err := t.sort(raw)
+	if err != nil {
+		return nil, remoteNode{}, err
+	}
+	isTLS := t.cfg.TLS != nil
 	if t.cfg.Security.TLS.Optional() {
-		if secured, isTLS, err = sniff(raw); err != nil {
+		if secured, isTLS, err = sniff(secured); err != nil {
 			return nil, remoteNode{}, err
 		}
 	}

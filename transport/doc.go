@@ -84,6 +84,11 @@
 // retries with less. Each connection keeps the key and the certificates that authenticated it, so that
 // ReplaceCredentials can close it when they are revoked (credentials.go). TLS sessions are never resumed.
 //
+// # A single port
+//
+// A node's gossip may share the listener, and its program may supply the listener and the dialer (singleport.go).
+// Gossip's connections are told apart before TLS and the handshake, and never reach either.
+//
 // # Wire format, version 1.4
 //
 // Numbers are little-endian, uvarint is that of encoding/binary, CRC is

@@ -23,14 +23,14 @@ type handshaking struct {
 // add takes one more, and returns the one that is to be cut if there are too many, or nil: the oldest one,
 // since an honest handshake takes a round trip or two, of the host that has the most, so that who opens
 // many cuts off nobody but himself.
-func (h *halfOpen) add(c net.Conn, limit int) net.Conn {
+func (h *halfOpen) add(c net.Conn, limit, limitOfHost int) net.Conn {
 	if h.count == nil {
 		h.count = make(map[string]int)
 	}
 	host := hostPart(c.RemoteAddr())
 	h.list = append(h.list, handshaking{c, host})
 	h.count[host]++
-	if len(h.list) <= limit && h.count[host] <= maxHandshakesOfHost {
+	if len(h.list) <= limit && h.count[host] <= limitOfHost {
 		return nil
 	}
 	victim := slices.MaxFunc(h.list, func(a, b handshaking) int { return h.count[a.host] - h.count[b.host] }).c // the first of equals

@@ -146,7 +146,7 @@ func (p *peer) probesFor(remote remoteNode) (process, []endpoint) {
 		return bound, nil // the first contact, from where the cluster locates the node
 	}
 	var probes []endpoint
-	if bound.at != (endpoint{}) && bound.at.target != remote.at.target {
+	if bound.at != (endpoint{}) && bound.at != remote.at { // behind an ingress only the names differ
 		probes = append(probes, bound.at)
 	}
 	if e := (endpoint{resolved, resolved}); located && resolved != remote.at.name && !slices.Contains(probes, e) {

@@ -6,12 +6,21 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/oneport"
 )
 
 // serve runs an inbound connection, the number-th, from the handshake to its end.
 func (t *Transport) serve(raw net.Conn, number uint64) {
-	defer t.release(raw)
 	c, who, err := t.accept(raw)
+	if errors.Is(err, oneport.ErrTaken) {
+		t.untrack(raw)
+		return
+	}
+	defer t.release(raw)
+	if errors.Is(err, oneport.ErrUnused) {
+		return
+	}
 	if who.node.IsZero() && who.purpose == 0 && errors.Is(err, io.EOF) {
 		return // a connect that only checks the link: see awaitOutageEnd
 	}

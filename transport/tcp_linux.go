@@ -24,10 +24,8 @@ func tuneSocket(_, _ string, c syscall.RawConn) error {
 
 // withSocket calls f, unless the connection is closed or is no socket.
 func withSocket(c net.Conn, f func(fd int)) {
-	if socket, ok := c.(syscall.Conn); ok {
-		if raw, err := socket.SyscallConn(); err == nil {
-			_ = raw.Control(func(fd uintptr) { f(int(fd)) })
-		}
+	if socket, ok := socketOf(c); ok {
+		_ = socket.Control(func(fd uintptr) { f(int(fd)) })
 	}
 }
 

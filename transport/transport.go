@@ -164,7 +164,7 @@ func (t *Transport) track(c net.Conn, halfOpen bool) error {
 	}
 	t.conns[c] = nil
 	if halfOpen {
-		cut = t.halfOpen.add(c, t.cfg.MaxHandshakes)
+		cut = t.halfOpen.add(c, t.cfg.MaxHandshakes, t.handshakesOfHost())
 	}
 	t.mu.Unlock()
 	if cut != nil {
