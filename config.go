@@ -1,10 +1,12 @@
 package copycat
 
 import (
+	"context"
 	"crypto/tls"
 	"flag"
 	"fmt"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/copycat-replication/copycat/gossip"
@@ -69,6 +71,24 @@ type Config struct {
 	// Default: the ports that the node listens on.
 	AdvertiseCopyCatPort int
 	AdvertiseGossipPort  int
+	// SinglePort makes gossip share CopyCatPort, which PeersToContact then name. No UDP is needed, and GossipPort and
+	// AdvertiseGossipPort are ignored. Other nodes dial Hostname by name, so it may lead to a balancer, or with TLS to
+	// an ingress that routes by SNI. Each node needs a Hostname or port of its own. With TLS it requires a ClusterKey,
+	// because certificates do not protect gossip. A running cluster can switch node by node.
+	SinglePort bool
+	// Listener, if set, accepts the connections of other nodes in place of a socket of the node's own. It implies
+	// SinglePort. If its address is a *net.TCPAddr, that port replaces CopyCatPort. The node closes it at Shutdown, and
+	// when NewCopyCat fails, so each start needs a new one. TLS and the ClusterKey apply on top.
+	Listener net.Listener `json:"-" yaml:"-"`
+	// Dial, if set, makes all connections to other nodes. It implies SinglePort. network is "tcp", and address is another
+	// node's Hostname and port, or one of PeersToContact, unresolved. So each of PeersToContact must stand for exactly
+	// one node: with a name for several, BootstrapExpect could found a second cluster beside members that are down.
+	//
+	// Dial is called concurrently, and must return when ctx ends. ctx does not limit the connection, which must support
+	// deadlines. An error that wraps syscall.ECONNREFUSED says that the node's process has ended, so do not wrap a
+	// proxy's own refusal. A connection that wraps a socket should have a NetConn or SyscallConn method, so that the
+	// node can tune the socket for lossy links. TLS and the ClusterKey apply on top.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error) `json:"-" yaml:"-"`
 	// CopyCatDataDir holds everything that must survive: the node's identity,
 	// its log, its snapshots. It is made if it does not exist, and belongs to
 	// one node: moved to another machine, the node moves; copied, it breaks.
@@ -77,8 +97,8 @@ type Config struct {
 	CopyCatDataDir string
 	// PeersToContact are gossip addresses (host:port) of other nodes; one that
 	// answers is enough. An element may hold several, separated by spaces, commas
-	// or semicolons. A scheme is ignored, and a missing port is this node's advertised gossip port (12983 if that is 0). A
-	// node without peers (empty elements are none) starts a new cluster, unless its
+	// or semicolons. A scheme is ignored, and a missing port is this node's advertised gossip port (12983 if that is 0,
+	// or 11983 with SinglePort). A node without peers (empty elements are none) starts a new cluster, unless its
 	// data directory knows one already. That the node itself is among them does no
 	// harm, but it is no answer either.
 	PeersToContact []string
@@ -202,7 +222,7 @@ type Config struct {
 func DefaultConfig() *Config {
 	return &Config{
 		Hostname:       nodeconfig.DefaultHostname,
-		CopyCatPort:    11983,
+		CopyCatPort:    nodeconfig.DefaultPort,
 		GossipPort:     nodeconfig.DefaultGossipPort,
 		CopyCatDataDir: nodeconfig.DefaultDataDir,
 		DataCenter:     nodeconfig.DefaultPlace,
@@ -240,7 +260,7 @@ func (c *Config) ParseFlags(fs *flag.FlagSet, args []string) error {
 	return apply()
 }
 
-// RegisterFlags defines flags on fs for every field of c, with c's values as the defaults. Each flag
+// RegisterFlags defines flags on fs for every field of c but Listener and Dial, with c's values as the defaults. Each flag
 // has an environment variable, such as COPYCAT_GOSSIP_PORT for -gossip-port, which the flag overrides.
 // A name that fs already defines is skipped, so define the program's own flags first.
 //

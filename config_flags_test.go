@@ -75,7 +75,7 @@ func TestEveryConfigFieldHasAFlag(t *testing.T) {
 	}
 	derived := func(field string) bool { return field == "UnknownVariables" || field == "CredentialOrigin" }
 	for field := range reflect.TypeFor[Config]().Fields() {
-		if derived(field.Name) {
+		if onlyInCode := field.Name == "Listener" || field.Name == "Dial"; onlyInCode || derived(field.Name) {
 			continue
 		}
 		t.Run(field.Name, func(t *testing.T) {

@@ -26,8 +26,24 @@ const (
 	peerLookup = 5 * time.Second
 )
 
-// findAddress returns the IP address that Hostname stands for, where others can reach it.
+// findAddress returns the IP address that Hostname stands for, where others can reach it. It returns "" for a name
+// that the node does not need to resolve, because the program supplies the network.
 func (n *Node) findAddress() (string, error) {
+	c := n.config
+	switch needsNoBind := c.Listener != nil || c.BindAddress != ""; {
+	case c.Dial != nil && !isName(c.Hostname):
+		return c.Hostname, nil
+	case c.Dial != nil && needsNoBind:
+		return "", nil
+	case c.Listener != nil && isName(c.Hostname):
+		ctx, cancel := context.WithTimeout(n.ctx, peerLookup)
+		defer cancel()
+		found, err := n.env.Lookup(ctx, c.Hostname) // only for claimID
+		if err != nil {
+			return "", nil
+		}
+		return found[0], nil
+	}
 	own, err := n.ownAddress()
 	if err != nil {
 		return "", fault.Config("Hostname %q does not resolve on this machine: %w", n.config.Hostname, err)
@@ -61,7 +77,7 @@ func (n *Node) ownAddress() (string, error) {
 // checkReach refuses a Hostname that only this machine can reach, as the default is,
 // where a peer is on another one. That node would answer, and never reach this one.
 func (n *Node) checkReach(own string) error {
-	if !net.ParseIP(own).IsLoopback() {
+	if !net.ParseIP(own).IsLoopback() || n.config.Dial != nil {
 		return nil
 	}
 	if bind := net.ParseIP(n.config.BindAddress); bind != nil && !bind.IsLoopback() {

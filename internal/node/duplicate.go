@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync/atomic"
 
@@ -25,8 +26,8 @@ type tenure struct {
 }
 
 // claimID refuses to run a copy beside its original. Otherwise it records this node's address,
-// where a later copy of this directory looks for it.
-func (n *Node) claimID(self datadir.Identity) error {
+// where a later copy of this directory looks for it. ip is what Hostname resolves to, or "".
+func (n *Node) claimID(self datadir.Identity, ip string) error {
 	g := n.peers.Gossip()
 	if !self.Cluster.IsZero() {
 		if err := g.CheckUnique(n.ctx); err != nil {
@@ -37,14 +38,19 @@ func (n *Node) claimID(self datadir.Identity) error {
 		return err
 	}
 	own, _ := g.Node(self.Node)
-	if slices.Index(self.Addresses, own.Address) == 0 {
+	current := []string{own.Address}
+	if host, port, _ := net.SplitHostPort(own.Address); isName(host) && ip != "" && n.config.Dial == nil {
+		current = append(current, net.JoinHostPort(ip, port)) // a copy may take the name along
+	}
+	former := slices.DeleteFunc(slices.Clone(self.Addresses), func(a string) bool { return slices.Contains(current, a) })
+	if space := maxOwnAddresses - len(current); len(former) > space { // the first one stays: a copy may have run at many addresses since
+		former = append(former[:space-1], former[len(former)-1])
+	}
+	addresses := slices.Concat(current, former)
+	if slices.Equal(addresses, self.Addresses) {
 		return nil
 	}
-	former := slices.DeleteFunc(slices.Clone(self.Addresses), func(a string) bool { return a == own.Address })
-	if len(former) >= maxOwnAddresses { // the first one stays: a copy may have run at many addresses since
-		former = append(former[:maxOwnAddresses-2], former[len(former)-1])
-	}
-	return n.stores.Dir.Change(func(i *datadir.Identity) { i.Addresses = append([]string{own.Address}, former...) })
+	return n.stores.Dir.Change(func(i *datadir.Identity) { i.Addresses = addresses })
 }
 
 // introduce asks a member, for gossip, whether it admits this process.

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/sys/oneport"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
 )
@@ -22,15 +23,20 @@ const protocolVersion = 1 + raftgroup.FeatureLevel
 // engineCalls is how many calls about other groups a node serves at least, however many wait for the catalog.
 const engineCalls = 128
 
-// listen opens the two ports. A port that was chosen freely once is kept, so
-// that a restarted node is where the others look for it. own is this node's address.
+// listen opens the ports. A port that was chosen freely once is kept, so
+// that a restarted node is where the others look for it. own is this node's IP address, if it has one.
 func (n *Node) listen(self datadir.Identity, own string) error {
 	bind, secrets := cmp.Or(n.config.BindAddress, own), n.credentials.Credentials()
+	network := &oneport.Port{Base: n.env.Network, Single: n.config.SinglePort, TLS: secrets.TLS != nil, Listener: n.config.Listener, Dialer: n.config.Dial}
+	var replication transport.Network = n.env.Network
+	if network.Single {
+		replication = network
+	}
 	err := listenOnPort(n.config.CopyCatPort, self.CopyCatPort, func(port int) (err error) {
 		n.transport, err = transport.New(transport.Config{
 			Node: self.Node, Incarnation: self.Incarnation, Cluster: n.clusterWhenReady, RaiseIncarnation: n.raiseIncarnation,
-			Network: n.env.Network, BindAddress: bind, Port: port, TLS: secrets.TLS, Key: secrets.Key, OtherKeys: secrets.OtherKeys, Security: n.posture,
-			Resolve: n.peers.Resolve, LastSeen: n.peers.LastSeen, Relays: n.peers.Relays, Handler: inbound{n}, Logger: n.log, Compress: n.peers.Far,
+			Network: replication, BindAddress: bind, Port: port, TLS: secrets.TLS, Key: secrets.Key, OtherKeys: secrets.OtherKeys, Security: n.posture,
+			Resolve: n.peers.Resolve, LastSeen: n.lastSeen(network), Relays: n.peers.Relays, Handler: inbound{n}, Logger: n.log, Compress: n.peers.Far,
 			Operator:        n.serveOperator,
 			TotalQueueBytes: n.config.MemoryShares().Unsent,
 			MaxCalls:        2 * (catalog.MaxServed + engineCalls + rpc.MaxRunning), // one node gets half
@@ -40,16 +46,17 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 	if err != nil {
 		return err
 	}
-	port := n.transport.Addr().(*net.TCPAddr).Port
-	var gossipPort int
-	err = listenOnPort(n.config.GossipPort, self.GossipPort, func(candidate int) error {
-		gossipPort = candidate
+	port, gossipPort := n.config.CopyCatPort, self.GossipPort // a single port leaves the other one on record, for a switch back
+	if n.config.Listener == nil {
+		port = n.transport.Addr().(*net.TCPAddr).Port
+	}
+	startGossip := func(bound, advertised int) error {
 		g, err := gossip.Start(gossip.Config{
 			Node: self.Node, Incarnation: self.Incarnation, Cluster: self.Cluster,
-			Network: n.env.Network, BindAddress: bind, BindPort: gossipPort, AdvertiseHost: n.config.Hostname, AdvertiseAddress: own,
-			AdvertisePort: n.config.AdvertiseGossipPort, TransportPort: cmp.Or(n.config.AdvertiseCopyCatPort, port),
+			Network: network, BindAddress: bind, BindPort: bound, AdvertiseHost: n.config.Hostname, AdvertiseAddress: own,
+			AdvertisePort: advertised, TransportPort: cmp.Or(n.config.AdvertiseCopyCatPort, port),
 			Name: n.config.NodeName, DataCenter: n.config.DataCenter, Rack: n.config.Rack, Capacity: n.config.Capacity, NonVoting: n.config.NonVoting, Drained: self.Drained, Version: protocolVersion - n.env.LevelsBehind,
-			Peers: n.config.PeersToContact, Remembered: self.Peers, Key: secrets.Key, OtherKeys: secrets.OtherKeys, Security: n.posture, Profile: n.config.Profile, Logger: n.log,
+			Peers: n.config.PeersToContact, Remembered: remembered(self), Key: secrets.Key, OtherKeys: secrets.OtherKeys, Security: n.posture, Profile: n.config.Profile, Logger: n.log,
 			Founding: n.founding(self), Remember: n.remember, Addresses: self.Addresses, Introduce: n.introduce, Withdraw: n.withdraw,
 			Upgrade: n.firstStatement,
 		})
@@ -57,14 +64,20 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 			n.peers.Attach(g)
 		}
 		return err
-	})
-	if err != nil {
+	}
+	if network.Single {
+		err = listenError(startGossip(port, n.config.AdvertiseCopyCatPort))
+	} else {
+		err = listenOnPort(n.config.GossipPort, self.GossipPort, func(candidate int) error {
+			gossipPort = candidate
+			return startGossip(candidate, n.config.AdvertiseGossipPort)
+		})
+	}
+	ownDialer := n.config.Dial != nil
+	if err != nil || self.CopyCatPort == port && self.GossipPort == gossipPort && self.OwnDialer == ownDialer {
 		return err
 	}
-	if self.CopyCatPort == port && self.GossipPort == gossipPort {
-		return nil
-	}
-	return n.stores.Dir.Change(func(i *datadir.Identity) { i.CopyCatPort, i.GossipPort = port, gossipPort })
+	return n.stores.Dir.Change(func(i *datadir.Identity) { i.CopyCatPort, i.GossipPort, i.OwnDialer = port, gossipPort, ownDialer })
 }
 
 // clusterWhenReady is the transport's question whom to talk to: nobody, until
@@ -74,13 +87,6 @@ func (n *Node) clusterWhenReady() id.Cluster {
 		return id.Cluster{}
 	}
 	return n.stores.Dir.Identity().Cluster
-}
-
-// remember keeps the addresses of peers for the next start.
-func (n *Node) remember(addresses []string) {
-	if err := n.stores.Dir.Change(func(i *datadir.Identity) { i.Peers = addresses }); err != nil {
-		n.log.Warn("addresses of peers not stored", "error", err)
-	}
 }
 
 func (n *Node) purger() operator.Purger {

@@ -67,9 +67,13 @@ type Description struct {
 // Self describes the node.
 func (n *Node) Self() Description {
 	self, c := n.stores.Dir.Identity(), n.config
+	address, gossipAddress := n.advertised(c.AdvertiseCopyCatPort, self.CopyCatPort), n.advertised(c.AdvertiseGossipPort, self.GossipPort)
+	if c.SinglePort {
+		gossipAddress = address
+	}
 	return Description{
 		Identity: self, Name: c.NodeName, DataCenter: c.DataCenter, Rack: c.Rack, DataDir: c.CopyCatDataDir,
-		Address: n.advertised(c.AdvertiseCopyCatPort, self.CopyCatPort), GossipAddress: n.advertised(c.AdvertiseGossipPort, self.GossipPort),
+		Address: address, GossipAddress: gossipAddress,
 	}
 }
 

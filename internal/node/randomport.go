@@ -22,7 +22,7 @@ const randomPortPatience = 3 * time.Second
 // awaitPeers calls wait, which looks for the cluster. If this node has a random port and expects a peer at the default
 // one, a long wait logs errRandomPort, and a wait that finds no cluster returns it too.
 func (n *Node) awaitPeers(wait func() error) error {
-	if n.config.GossipPort != 0 || !slices.ContainsFunc(n.config.PeersToContact, hasDefaultPort) {
+	if n.config.SinglePort || n.config.GossipPort != 0 || !slices.ContainsFunc(n.config.PeersToContact, hasDefaultPort) {
 		return wait()
 	}
 	warning := time.AfterFunc(randomPortPatience, func() {

@@ -3,6 +3,7 @@ package operator
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/internal/sys/oneport"
 )
 
 const (
@@ -28,6 +30,9 @@ const (
 	PeerHolding                           // a member with replicas
 	PeerUnidentified                      // it accepts connections, but the gossip exchange fails
 	PeerUnreachable                       // a member considers it alive, but it accepts no connection from here
+	// PeerHidden may run or not. The nodes reach it through the program's dialer, its name does not resolve here, or a
+	// proxy accepts connections for it.
+	PeerHidden
 )
 
 // Peer is a process at a gossip address of the cluster.
@@ -35,6 +40,7 @@ type Peer struct {
 	Address string
 	NodeID  string // empty if it is unidentified
 	State   PeerState
+	Cause   error // why it is hidden
 }
 
 // MayHoldReplicas reports whether the peer could be part of a quorum.
@@ -44,9 +50,15 @@ func (p Peer) MayHoldReplicas() bool { return p.State != PeerEmpty && p.State !=
 // there considers alive. key is the cluster key, if there is one.
 func FindPeers(ctx context.Context, reports []Report, key []byte) []Peer {
 	var next []string
+	named := make(map[string]bool)
+	ownDialer := false
 	members := make(map[string]bool)
 	for _, r := range reports {
 		next = append(next, r.Identity.Peers...)
+		ownDialer = ownDialer || r.Identity.OwnDialer
+		for _, name := range r.Identity.NamedPeers {
+			named[name] = true
+		}
 		for _, g := range r.Groups {
 			for _, m := range g.Members {
 				members[m.NodeID] = true
@@ -57,10 +69,16 @@ func FindPeers(ctx context.Context, reports []Report, key []byte) []Peer {
 	tried, answered := make(map[string]bool), make(map[string]bool)
 	live := make(map[string]string) // address by node ID
 	for len(next) > 0 {
-		probes := probeAll(ctx, next, tried, key)
+		probes := probeAll(ctx, next, tried, named, key)
 		next = nil
 		for _, p := range probes {
-			if p.address == "" || answered[p.address] {
+			if isMember := p.Cluster.String() == reports[0].Identity.ClusterID; ownDialer && p.asked != "" && !isMember {
+				p.hidden = errOwnDialer
+			}
+			if p.hidden != nil && !isOwnAddress(reports, p.asked) {
+				peers = append(peers, Peer{Address: p.asked, State: PeerHidden, Cause: p.hidden})
+			}
+			if p.hidden != nil || p.address == "" || answered[p.address] {
 				continue
 			}
 			answered[p.address] = true
@@ -69,7 +87,7 @@ func FindPeers(ctx context.Context, reports []Report, key []byte) []Peer {
 			case p.err != nil:
 				peer.NodeID, peer.State = "", PeerUnidentified
 			case !p.Cluster.IsZero() && p.Cluster.String() != reports[0].Identity.ClusterID:
-				peer.State, p.Live = PeerForeign, nil
+				peer.State, p.Live, p.Named = PeerForeign, nil, nil
 			case p.Published || members[peer.NodeID]: // a node that is starting has not published yet
 				peer.State = PeerHolding
 			}
@@ -77,6 +95,10 @@ func FindPeers(ctx context.Context, reports []Report, key []byte) []Peer {
 			for node, address := range p.Live {
 				live[node.String()] = address.String()
 				next = append(next, address.String())
+			}
+			for node, name := range p.Named {
+				live[node.String()], named[name] = name, true
+				next = append(next, name)
 			}
 		}
 	}
@@ -90,18 +112,27 @@ func FindPeers(ctx context.Context, reports []Report, key []byte) []Peer {
 	return peers
 }
 
+var errOwnDialer = errors.New("the program dials it with its own Dial, which this command cannot use")
+
+// isOwnAddress reports whether the node of one of the directories was last at an address.
+func isOwnAddress(reports []Report, address string) bool {
+	return slices.ContainsFunc(reports, func(r Report) bool { return slices.Index(r.Identity.Addresses, address) == 0 })
+}
+
 func hasNode(reports []Report, node string) bool {
 	return slices.ContainsFunc(reports, func(r Report) bool { return r.Identity.NodeID == node })
 }
 
 type probe struct {
 	gossip.ProbeResult
-	address string // resolved; empty if there was no connection
+	asked   string
+	address string // resolved, unless it is a named node's; empty if there was no connection
 	err     error
+	hidden  error // see PeerHidden
 }
 
 // probeAll probes the addresses that are not in tried, and adds them to it.
-func probeAll(ctx context.Context, addresses []string, tried map[string]bool, key []byte) []probe {
+func probeAll(ctx context.Context, addresses []string, tried, named map[string]bool, key []byte) []probe {
 	probes := make([]probe, len(addresses))
 	var calls errgroup.Group
 	calls.SetLimit(probesAtOnce)
@@ -113,8 +144,10 @@ func probeAll(ctx context.Context, addresses []string, tried map[string]bool, ke
 		calls.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, probeTime)
 			defer cancel()
-			if conn, err := (&net.Dialer{Timeout: dialTime}).DialContext(ctx, "tcp", address); err == nil {
-				p := &probes[i]
+			p := &probes[i]
+			if p.asked = address; named[address] {
+				p.askByName(ctx, key)
+			} else if conn, err := dial(ctx, address); err == nil {
 				p.address = conn.RemoteAddr().String()
 				p.ProbeResult, p.err = gossip.Probe(ctx, conn, key)
 			}
@@ -123,4 +156,31 @@ func probeAll(ctx context.Context, addresses []string, tried map[string]bool, ke
 	}
 	_ = calls.Wait() // errors are in probes
 	return probes
+}
+
+func dial(ctx context.Context, address string) (net.Conn, error) {
+	return (&net.Dialer{Timeout: dialTime}).DialContext(ctx, "tcp", address)
+}
+
+// askByName probes a named node: inside TLS, which an ingress needs and every single port answers, or else without.
+func (p *probe) askByName(ctx context.Context, key []byte) {
+	host, _, _ := net.SplitHostPort(p.asked)
+	conn, err := dial(ctx, p.asked)
+	if err != nil {
+		if _, unresolved := errors.AsType[*net.DNSError](err); unresolved {
+			p.hidden = errors.New("its name does not resolve here")
+		}
+		return
+	}
+	p.address = p.asked
+	if conn, err = oneport.Route(ctx, conn, host); err == nil {
+		p.ProbeResult, p.err = gossip.Probe(ctx, conn, key)
+		return
+	}
+	if conn, err = dial(ctx, p.asked); err == nil {
+		p.ProbeResult, err = gossip.Probe(ctx, conn, key)
+	}
+	if err != nil || p.Named[p.Node] != p.asked { // an ingress may pass a plain connection to any node
+		p.hidden = errors.New("a proxy accepts connections, but no node answers behind it")
+	}
 }

@@ -3,6 +3,7 @@ package nodeconfig
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -30,6 +31,9 @@ type Config struct {
 	GossipPort           int
 	AdvertiseCopyCatPort int
 	AdvertiseGossipPort  int
+	SinglePort           bool
+	Listener             net.Listener
+	Dial                 func(ctx context.Context, network, address string) (net.Conn, error)
 	CopyCatDataDir       string
 	PeersToContact       []string
 	Bootstrap            bool
@@ -64,6 +68,7 @@ type Config struct {
 const (
 	DefaultHostname    = "127.0.0.1"
 	DefaultDataDir     = "./copy-cat-db/"
+	DefaultPort        = 11983
 	DefaultGossipPort  = 12983
 	defaultJoinTimeout = 30 * time.Second
 	DefaultPlace       = "default"
@@ -90,11 +95,27 @@ func (c *Config) WithDefaults() *Config {
 	for i, key := range d.OtherClusterKeys {
 		d.OtherClusterKeys[i] = slices.Clone(key)
 	}
+	gossipPort := cmp.Or(c.AdvertiseGossipPort, c.GossipPort)
+	if d.SinglePort = c.SinglePort || c.Listener != nil || c.Dial != nil; d.SinglePort {
+		d.GossipPort, d.AdvertiseGossipPort = 0, 0
+		if c.Listener != nil {
+			d.CopyCatPort = cmp.Or(portOf(c.Listener), c.CopyCatPort, DefaultPort)
+		}
+		gossipPort = cmp.Or(d.AdvertiseCopyCatPort, d.CopyCatPort, DefaultPort)
+	}
 	d.PeersToContact = nil
 	for _, p := range c.PeersToContact {
-		d.PeersToContact = append(d.PeersToContact, splitPeers(p, cmp.Or(c.AdvertiseGossipPort, c.GossipPort))...)
+		d.PeersToContact = append(d.PeersToContact, splitPeers(p, gossipPort)...)
 	}
 	return &d
+}
+
+// portOf returns 0 unless a listener has a TCP address.
+func portOf(l net.Listener) int {
+	if address, ok := l.Addr().(*net.TCPAddr); ok && address != nil {
+		return address.Port
+	}
+	return 0
 }
 
 func isClusterKey(key []byte) bool { return len(key) == 16 || len(key) == 24 || len(key) == 32 }
@@ -141,6 +162,8 @@ func (c *Config) Validate() error {
 	check(c.BindAddress == "" || net.ParseIP(c.BindAddress) != nil, "BindAddress %.64q is not an IP address", c.BindAddress)
 	faults = slices.Concat(faults, tlsFaults(c.TLS), c.modeFaults())
 	check(len(c.ClusterKey) == 0 || isClusterKey(c.ClusterKey), "ClusterKey has %d bytes, not 16, 24 or 32", len(c.ClusterKey))
+	check(!c.SinglePort || c.TLS == nil || len(c.ClusterKey) > 0,
+		"SinglePort with TLS needs a ClusterKey: certificates do not protect gossip, so anyone who reaches the port could join")
 	check(len(c.ClusterKey) > 0 || len(c.OtherClusterKeys) == 0, "OtherClusterKeys are set, and no ClusterKey")
 	for i, key := range c.OtherClusterKeys {
 		check(isClusterKey(key), "OtherClusterKeys: number %d has %d bytes, not 16, 24 or 32", i+1, len(key))

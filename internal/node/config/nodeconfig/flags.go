@@ -77,6 +77,7 @@ func (v *flagValues) settings() []setting.Setting {
 		setting.Port("gossip-port", &v.GossipPort, "UDP and TCP `port` for gossip; 0 picks a free one and keeps it"),
 		setting.Port("advertise-port", &v.AdvertiseCopyCatPort, "`port` on -host that is forwarded to -port"),
 		setting.Port("advertise-gossip-port", &v.AdvertiseGossipPort, "`port` on -host that is forwarded to -gossip-port"),
+		setting.Bool("single-port", &v.SinglePort, "gossip on -port too, without UDP; -peers then name that port, and -host may lead to a proxy"),
 		setting.String("dir", &v.CopyCatDataDir, "data `directory`"),
 		{Name: "peers", List: true, Default: strings.Join(v.PeersToContact, ","), Parse: v.parsePeers,
 			Usage: "gossip `addresses` of other nodes, separated by commas or spaces; without any, a new node creates a cluster"},

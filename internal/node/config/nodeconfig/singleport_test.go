@@ -1,0 +1,46 @@
+package nodeconfig
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/copycat-replication/copycat/internal/fault"
+)
+
+type listenerAt struct {
+	net.Listener
+	address net.Addr
+}
+
+func (l listenerAt) Addr() net.Addr { return l.address }
+
+func TestSinglePortChoosesThePeersPort(t *testing.T) {
+	dial := func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }
+	for want, c := range map[string]Config{
+		"a:7":     {SinglePort: true, CopyCatPort: 7, GossipPort: 7, AdvertiseGossipPort: 9},
+		"a:443":   {Dial: dial, CopyCatPort: 7, AdvertiseCopyCatPort: 443},
+		"a:8":     {Listener: listenerAt{address: &net.TCPAddr{Port: 8}}, CopyCatPort: 7},
+		"a:11983": {Listener: listenerAt{}},
+	} {
+		c.PeersToContact = []string{"a"}
+		d := c.WithDefaults()
+		if err := d.Validate(); err != nil || !d.SinglePort || d.PeersToContact[0] != want {
+			t.Errorf("%s: single port %v, peers %v, %v", want, d.SinglePort, d.PeersToContact, err)
+		}
+	}
+}
+
+func TestSinglePortWithTLSNeedsAKey(t *testing.T) {
+	c := Config{SinglePort: true, TLS: &tls.Config{}}
+	for _, key := range [][]byte{nil, make([]byte, 16)} {
+		c.ClusterKey = key
+		err := c.WithDefaults().Validate()
+		if refused := errors.Is(err, fault.ErrConfig) && strings.Contains(err.Error(), "needs a ClusterKey"); refused != (key == nil) {
+			t.Errorf("key of %d bytes: %v", len(key), err)
+		}
+	}
+}
