@@ -25,7 +25,8 @@ type Simulation struct {
 //
 // The nodes are named "node 0" and so on, and each has a data center of its own ("dc1" and so on). Each change is called once
 // for each node, in order, and may alter its configuration. The test may keep that pointer and alter the configuration
-// while the node is down, for its next Start.
+// while the node is down, for its next Start. It may set SinglePort, and a name as the Hostname, which the simulation resolves.
+// The network's faults do not reach a Listener or Dial of the test's own.
 //
 // When test is called, the nodes know one another. Afterwards they are shut down, with the handles
 // that are still open. The test's own goroutines must end by then, or with t.Context. A failed test prints its

@@ -77,6 +77,7 @@ type Cluster struct {
 	schedule []string
 	changed  time.Time         // of the schedule
 	nodeIDs  map[string]string // the name of each node that has run
+	names    map[string]string // the IP address of each Hostname
 	onError  func(node string, err error)
 
 	jumpedAt atomic.Pointer[time.Time] // see HasJumpedSince
@@ -89,10 +90,11 @@ type machine struct {
 	behind atomic.Uint32 // see SetLevel
 
 	// Guarded by Cluster.mu.
-	disk    *disk
-	process *Process // the latest
-	starts  int
-	busy    bool // an injected fault owns the machine
+	hostname string // as of its latest start
+	disk     *disk
+	process  *Process // the latest
+	starts   int
+	busy     bool // an injected fault owns the machine
 }
 
 // Host returns a machine's IP address. It is from the range for documentation, and no socket is opened on it.
@@ -172,6 +174,7 @@ func (c *Cluster) Add(configure func(i int, cfg *copycat.Config)) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.machines = append(c.machines, m)
+	c.publishLocked(m)
 	c.applyCutsLocked()
 	return i
 }
@@ -188,6 +191,14 @@ func (c *Cluster) Len() int {
 
 // Config returns a machine's configuration. Changes take effect at its next start.
 func (c *Cluster) Config(i int) *copycat.Config { return c.machine(i).config }
+
+// Reconfigure changes a machine's configuration for its next start, while other machines may be starting.
+// change must not call the Cluster.
+func (c *Cluster) Reconfigure(i int, change func(*copycat.Config)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change(c.machines[i].config)
+}
 
 func (c *Cluster) machine(i int) *machine {
 	c.mu.Lock()

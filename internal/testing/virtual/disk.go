@@ -67,6 +67,15 @@ func (d *disk) crash(remains func(*memfs.FS) *memfs.FS) *disk {
 	return d.c.mount(remains(d.fs), d.cold.Crash(), d.speed.Load().sync)
 }
 
+// CopyDisk gives a machine a copy of another one's disk. Both must be down.
+func (c *Cluster) CopyDisk(from, to int) {
+	c.Note("copy the disk of node %d to node %d", from, to)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d := c.machines[from].disk
+	c.machines[to].disk = c.mount(d.fs.CrashClone(memfs.KeepAll), d.cold.Crash(), defaultSync)
+}
+
 func (c *Cluster) disk(i int) *disk {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -87,6 +87,7 @@ func (c *Cluster) StartContext(ctx context.Context, i int) error {
 	c.Net.SetPower(Host(i), true)
 
 	c.mu.Lock()
+	c.publishLocked(m)
 	cfg := *m.config
 	if len(cfg.PeersToContact) == 0 && (i > 0 || m.starts > 0 || cfg.BootstrapExpect > 0) {
 		cfg.PeersToContact = c.peersLocked(i)
@@ -95,9 +96,9 @@ func (c *Cluster) StartContext(ctx context.Context, i int) error {
 	m.disk.cold = m.disk.cold.Crash() // Close is final
 	p := &Process{Index: i, Name: fmt.Sprintf("n%d.%d", i, m.starts), host: c.Net.Host(Host(i))}
 	env := node.Environment{
-		FS: m.disk.fs, Cold: m.disk.cold, Network: p.host, BootClock: node.SystemClock{},
+		FS: m.disk.fs, Cold: m.disk.cold, Network: namedHost{p.host, c}, BootClock: node.SystemClock{},
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(m.offset.Load())) },
-		Lookup: lookUp, LevelsBehind: m.behind.Load(), SlowClockThreshold: c.slowClockThreshold,
+		Lookup: c.lookUp, LevelsBehind: m.behind.Load(), SlowClockThreshold: c.slowClockThreshold,
 	}
 	c.mu.Unlock()
 	if c.seed != 0 {
@@ -131,23 +132,23 @@ func (c *Cluster) StartContext(ctx context.Context, i int) error {
 // peersLocked returns the gossip addresses of the other machines that have run, or that found a cluster together.
 func (c *Cluster) peersLocked(self int) (peers []string) {
 	for _, m := range c.machines {
-		port := m.config.GossipPort
-		if m.process != nil {
-			port = cmp.Or(port, m.process.inner.Self().GossipPort)
-		}
-		if m.index != self && (m.process != nil || m.config.BootstrapExpect > 0) {
-			peers = append(peers, net.JoinHostPort(Host(m.index), strconv.Itoa(port)))
+		switch {
+		case m.index == self:
+		case m.process != nil && (m.process.Up() || gossipPort(m.config) == 0):
+			peers = append(peers, m.process.inner.Self().GossipAddress)
+		case m.process != nil || m.config.BootstrapExpect > 0:
+			peers = append(peers, net.JoinHostPort(m.hostname, strconv.Itoa(gossipPort(m.config))))
 		}
 	}
 	return peers
 }
 
-// lookUp resolves only IP addresses, so that no name server is asked.
-func lookUp(_ context.Context, host string) ([]string, error) {
-	if net.ParseIP(host) == nil {
-		return nil, &net.DNSError{Err: "a simulation has no names", Name: host, IsNotFound: true}
+// gossipPort returns the port that other nodes name in their PeersToContact.
+func gossipPort(cfg *copycat.Config) int {
+	if cfg.SinglePort || cfg.Listener != nil || cfg.Dial != nil {
+		return cmp.Or(cfg.AdvertiseCopyCatPort, cfg.CopyCatPort)
 	}
-	return []string{host}, nil
+	return cfg.GossipPort
 }
 
 // Stop ends a node's programs, and then shuts it down.
