@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -155,6 +156,15 @@ func TestConditionsOfFacts(t *testing.T) {
 		}
 		if again := c.facts.Conditions(); !slices.Equal(Wire(again), Wire(found)) {
 			t.Errorf("%s: the same facts then give %+v", name, again)
+		}
+	}
+}
+
+func TestDisputedSnapshotWarnsAgainstARestart(t *testing.T) {
+	for _, disputed := range []bool{false, true} {
+		f := Facts{Groups: []*raftgroup.GroupStatus{{Divergence: &raftgroup.DivergenceError{SnapshotDisputed: disputed}}}}
+		if found := f.divergenceConditions(); len(found) != 1 || strings.Contains(found[0].Remedy, "wrong state") != disputed {
+			t.Errorf("disputed %t: %+v", disputed, found)
 		}
 	}
 }

@@ -113,6 +113,9 @@ func (f *Facts) divergenceConditions() (found []Condition) {
 			Kind: condition.Diverged, Severity: condition.Warning, Structure: g.Group.Structure, Cause: g.Divergence,
 			Remedy: "fix the state machine, then subscribe again with empty state on each outvoted or tied node; keep the agreeing nodes running",
 		}
+		if g.Divergence.SnapshotDisputed {
+			c.Remedy = "a restart may load the wrong state: stop the nodes whose copies are wrong, run copycat snapshot, and start them when this has cleared"
+		}
 		if slices.Contains(slices.Concat(g.Divergence.Outvoted, g.Divergence.Tied), f.Self.String()) {
 			c.Severity = condition.Critical
 		}

@@ -75,13 +75,13 @@ func (v *Voter) IsOutvoted() bool { return v.outvoted }
 func (v *Voter) WasAccusedSince(index uint64) bool { return v.accusedAt >= index }
 
 // Follow takes the verdicts on a session's copy. It returns an error for the subscription if the suspects have changed.
-func (v *Voter) Follow(session uint64, st *grouplog.State) *api.DivergenceError {
+func (v *Voter) Follow(session uint64, st *grouplog.State, dispute *grouplog.Dispute) *api.DivergenceError {
 	suspect, own := st.Digests.Suspects()[session]
 	v.accusedAt = max(v.accusedAt, suspect.Index)
 	if own || st.Digests.Agrees(session) {
 		v.outvoted, v.tied = suspect.Outvoted, own && !suspect.Outvoted
 	}
-	before, now := v.reported, Describe(st)
+	before, now := v.reported, describeSuspects(st, dispute)
 	if v.reported = now; now == nil {
 		return nil
 	}
@@ -89,7 +89,7 @@ func (v *Voter) Follow(session uint64, st *grouplog.State) *api.DivergenceError 
 	if before != nil && before.Own == own && slices.Equal(before.Outvoted, now.Outvoted) && slices.Equal(before.Tied, now.Tied) {
 		return nil
 	}
-	theirs := Describe(st) // the receiver may change it
+	theirs := describeSuspects(st, dispute) // the receiver may change it
 	theirs.Own = own
 	return theirs
 }
@@ -113,13 +113,23 @@ func (c *Check) Verdict(ref snapshot.Ref, producer *Voter, st *grouplog.State, h
 	return patient && st.AwaitsDigests(ref.Index), !st.Digests.Rejects(ref.Maker, ref.Index) && !st.NeedsWitness(ref.Maker)
 }
 
-// Describe describes the suspects among a state's live sessions, or returns nil if there are none.
-func Describe(st *grouplog.State) *api.DivergenceError {
+// Describe returns nil unless live copies disagree, or the adopted snapshot is disputed. A dispute outlasts the
+// sessions of the suspects, because a copy that is rebuilt from that snapshot may be wrong.
+func Describe(st *grouplog.State, dispute *grouplog.Dispute) *api.DivergenceError {
+	e := describeSuspects(st, dispute)
+	if e == nil && dispute.Holds(st) {
+		return &api.DivergenceError{Structure: st.Group.Structure, Index: st.Announced.Ref.Index, SnapshotDisputed: true}
+	}
+	return e
+}
+
+// describeSuspects describes the suspects among a state's live sessions, or returns nil if there are none.
+func describeSuspects(st *grouplog.State, dispute *grouplog.Dispute) *api.DivergenceError {
 	suspects := st.Digests.Suspects()
 	if len(suspects) == 0 {
 		return nil
 	}
-	e := &api.DivergenceError{Structure: st.Group.Structure, SnapshotDisputed: st.IsSnapshotDisputed()}
+	e := &api.DivergenceError{Structure: st.Group.Structure, SnapshotDisputed: dispute.Holds(st)}
 	for _, s := range st.Sessions.Live {
 		suspect, accused := suspects[s.ID]
 		e.Index = max(e.Index, suspect.Index)
@@ -144,11 +154,11 @@ func Describe(st *grouplog.State) *api.DivergenceError {
 
 // HasDiverged reports whether a copy that is rebuilt on a node may be wrong: its snapshot is disputed, or the last one
 // there was outvoted.
-func HasDiverged(st *grouplog.State, node id.Node) bool {
+func HasDiverged(st *grouplog.State, dispute *grouplog.Dispute, node id.Node) bool {
 	for session, suspect := range st.Digests.Suspects() {
 		if live := st.Sessions.Live[session]; suspect.Outvoted && live != nil && live.Node == node {
 			return true
 		}
 	}
-	return st.IsSnapshotDisputed()
+	return dispute.Holds(st)
 }

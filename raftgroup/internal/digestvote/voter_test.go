@@ -57,21 +57,21 @@ func TestNewDigestDoesNotWaitForTheRetry(t *testing.T) {
 func TestEachVerdictIsReportedOnce(t *testing.T) {
 	t.Parallel()
 	var v Voter
-	if err := v.Follow(2, votingState("aa")); err != nil {
+	if err := v.Follow(2, votingState("aa"), new(grouplog.Dispute)); err != nil {
 		t.Fatalf("copies that agree: %v", err)
 	}
-	if err := v.Follow(2, votingState("ab")); err == nil || !err.Own || len(err.Tied) != 2 || !v.tied {
+	if err := v.Follow(2, votingState("ab"), new(grouplog.Dispute)); err == nil || !err.Own || len(err.Tied) != 2 || !v.tied {
 		t.Fatalf("a tie: %v", err)
 	}
 	outvoted := votingState("aba")
-	err := v.Follow(2, outvoted)
+	err := v.Follow(2, outvoted, new(grouplog.Dispute))
 	if err == nil || !slices.Equal(err.Outvoted, []string{fixture.NodeN(2).String()}) || !v.outvoted || v.tied {
 		t.Fatalf("an outvoted copy: %v", err)
 	}
-	if err.Outvoted[0] = "changed by the receiver"; v.Follow(2, outvoted) != nil {
+	if err.Outvoted[0] = "changed by the receiver"; v.Follow(2, outvoted, new(grouplog.Dispute)) != nil {
 		t.Error("the same verdict is reported again")
 	}
-	if !HasDiverged(outvoted, fixture.NodeN(2)) || HasDiverged(outvoted, fixture.NodeN(1)) {
+	if !HasDiverged(outvoted, new(grouplog.Dispute), fixture.NodeN(2)) || HasDiverged(outvoted, new(grouplog.Dispute), fixture.NodeN(1)) {
 		t.Error("not exactly the outvoted node has diverged")
 	}
 }
@@ -107,13 +107,42 @@ func TestSnapshotWaitsForDigests(t *testing.T) {
 func TestAccusationOutlastsItsVerdict(t *testing.T) {
 	t.Parallel()
 	var v Voter
-	if err := v.Follow(1, votingState("aba")); err == nil || v.WasAccusedSince(10) {
+	if err := v.Follow(1, votingState("aba"), new(grouplog.Dispute)); err == nil || v.WasAccusedSince(10) {
 		t.Fatalf("a copy of the majority is accused, or is told nothing: %v", err)
 	}
-	if v.Follow(2, votingState("aba")) == nil || v.Follow(2, votingState("")) != nil {
+	if v.Follow(2, votingState("aba"), new(grouplog.Dispute)) == nil || v.Follow(2, votingState(""), new(grouplog.Dispute)) != nil {
 		t.Fatal("the verdict has not come and gone")
 	}
 	if !v.WasAccusedSince(10) || v.WasAccusedSince(11) {
 		t.Errorf("accused at %d, want 10", v.accusedAt)
+	}
+}
+
+func TestDisputeOutlastsItsRoundAndItsSuspects(t *testing.T) {
+	t.Parallel()
+	st, dispute := votingState("aba"), new(grouplog.Dispute)
+	st.Announced.Ref = snapshot.Ref{Index: 10, Maker: 2}
+	dispute.Follow(st)
+	for round := range uint64(divergence.Rounds) {
+		st.Digests.Add(divergence.Vote{Session: 1, Index: 11 + round}, st.IsLive)
+		dispute.Follow(st)
+	}
+	var v Voter
+	if e := v.Follow(2, st, dispute); st.IsSnapshotDisputed() || e == nil || !e.SnapshotDisputed {
+		t.Errorf("the round is still open, or the subscriber is told %v", e)
+	}
+	if !HasDiverged(st, dispute, fixture.NodeN(1)) {
+		t.Error("a copy may be rebuilt from the disputed snapshot")
+	}
+
+	delete(st.Sessions.Live, 2)
+	if e := Describe(st, dispute); e == nil || !e.SnapshotDisputed || e.Index != 10 {
+		t.Errorf("after the outvoted copy has stopped: %v", e)
+	}
+	if e := v.Follow(1, st, dispute); e != nil {
+		t.Errorf("a subscriber gets an error without a suspect: %v", e)
+	}
+	if st.Announced.Ref = (snapshot.Ref{Index: 20, Maker: 1}); Describe(st, dispute) != nil {
+		t.Error("the next snapshot is disputed too")
 	}
 }

@@ -26,7 +26,8 @@ func (s *State) applyDigest(m *grouppb.DigestVote, o *Outcome) error {
 // IsLive reports whether a session has opened and not ended.
 func (s *State) IsLive(session uint64) bool { return s.Sessions.get(session) != nil }
 
-// IsSnapshotDisputed reports whether late digests contradict the adopted snapshot.
+// IsSnapshotDisputed reports whether late digests contradict the adopted snapshot, while their round is open.
+// Whatever is reported to users asks Dispute.Holds instead.
 func (s *State) IsSnapshotDisputed() bool {
 	return s.Digests.Rejects(s.Announced.Ref.Maker, s.Announced.Ref.Index)
 }

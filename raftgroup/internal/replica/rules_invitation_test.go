@@ -228,7 +228,7 @@ func TestSnapshotOfACopyThatIsOutvotedMeanwhileIsDropped(t *testing.T) {
 				s.write(1, "second")
 				s.vote(s.replica(1).lastIndex, digests)
 				s.must(s.inStep(s.node(2), func(g *Replica) { // as voteDigests does for a producer with digests of later rounds
-					g.sessions.bySession[s.session(2)].voter.Follow(s.session(2), g.state)
+					g.sessions.bySession[s.session(2)].voter.Follow(s.session(2), g.state, &g.store.dispute)
 				}))
 			}
 			s.expectHeld(commits)
@@ -260,6 +260,10 @@ func TestDisputeIsReportedAfterItsRoundHasClosed(t *testing.T) {
 	if s.must(err); s.replica(2).state.IsSnapshotDisputed() || !view.Disputed {
 		t.Errorf("the round is still open, or the view %v lacks the dispute", view)
 	}
+	s.await(time.Second, "the dispute in the status", func() bool {
+		diverged := s.status(1).Divergence
+		return diverged != nil && diverged.SnapshotDisputed
+	})
 }
 
 // vote commits digests for an index, a letter for each node's subscriber.

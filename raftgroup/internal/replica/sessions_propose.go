@@ -116,8 +116,8 @@ func (s *Session) voteDigests(g *Replica) {
 	if len(digests) == 0 {
 		return
 	}
-	if diverged := v.Follow(s.prop.Session, g.state); diverged != nil {
-		g.log.Error("copies have diverged", "error", digestvote.Describe(g.state))
+	if diverged := v.Follow(s.prop.Session, g.state, &g.store.dispute); diverged != nil {
+		g.log.Error("copies have diverged", "error", digestvote.Describe(g.state, &g.store.dispute))
 		s.Report(diverged)
 	}
 	votes := v.Pending(digests, s.prop.Session, g.state)

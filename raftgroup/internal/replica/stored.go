@@ -35,7 +35,7 @@ func (q storedQuery) serve(g *Replica, reply func(storedCopy, error)) {
 	case sub == nil || !g.isRunning():
 	case g.catchingUp:
 		stored.replaying = true
-	case sub.started && !g.record.NeverCurrent && !g.state.Deleted && g.sessions.checkKeys(g, sub) && !digestvote.HasDiverged(g.state, g.host.Node):
+	case sub.started && !g.record.NeverCurrent && !g.state.Deleted && g.sessions.checkKeys(g, sub) && !digestvote.HasDiverged(g.state, &g.store.dispute, g.host.Node):
 		stored.index = g.state.Index
 	}
 	reply(stored, nil)
