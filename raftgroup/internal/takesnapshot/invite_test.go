@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -111,6 +112,26 @@ func TestSlowProducerOutlastsAFailedRPC(t *testing.T) {
 		})
 		if err := g.take(t.Context()); err != nil || failures != 1 {
 			t.Errorf("got %v after %d failed RPCs", err, failures)
+		}
+	})
+}
+
+func TestContextErrorDoesNotNameAProducerThatHasFinished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		g := producing([]member{{holdsAt: never}, {holdsAt: time.Second}}, time.Second, func(time.Duration) bool { return false })
+		produce := g.intercept
+		g.intercept = func(to id.Node, method uint16, request []byte) ([]byte, error) {
+			var asked grouppb.TakeSnapshotRequest
+			isDescription := method == wire.MethodTakeSnapshot && wire.Decode(request, &asked) == nil && asked.Session == 0
+			if isDescription && time.Since(g.began) >= time.Second {
+				return refuseWith(fmt.Errorf("%w: %w", wire.ErrRefused, api.ErrBusy)), nil // the quorum is lost
+			}
+			return produce(to, method, request)
+		}
+		if err := g.take(ctx); !errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), memberNode(1).String()) {
+			t.Errorf("got %v, want the context's error without the producer", err)
 		}
 	})
 }

@@ -1,11 +1,13 @@
 package takesnapshot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -24,23 +26,24 @@ var (
 	errNotFetched = errors.New("has not fetched it")
 )
 
-// findHeld returns a snapshot that covers the goal and that a member holds, or nil.
+// findHeld returns a snapshot that covers the goal and that a member holds, or nil. The holders count as checked.
 //
 // An announcement is not enough. Its only holder may be gone, and a replica that is made to fetch a lost snapshot
 // proposes an ordinary request, which would outlast this call.
-func (t *taking) findHeld(ctx context.Context, view *grouppb.TakeSnapshotResponse) *grouppb.SnapshotRef {
+func (t *taking) findHeld(ctx context.Context, view *grouppb.TakeSnapshotResponse) (held *grouppb.SnapshotRef) {
 	switch {
 	case t.covers(view.Held):
+		t.checked[t.informant] = nil
 		return view.Held
 	case !t.covers(view.Announced):
 		return nil
 	}
 	for _, p := range t.probeAll(ctx, slices.DeleteFunc(members(view), t.isAway), nil) {
 		if t.covers(p.held) {
-			return p.held
+			t.checked[p.node], held = nil, cmp.Or(held, p.held)
 		}
 	}
-	return nil
+	return held
 }
 
 // spread waits for the members that the call has not checked yet. If there are none, the call is done.
@@ -126,16 +129,32 @@ func (p probe) cause() error {
 }
 
 // probeAll asks nodes concurrently which snapshot they hold. Unless fetch is nil, it has those fetch it that lack one.
+// A node that does not answer holds up the round, so the fetching nodes are asked again meanwhile.
 func (t *taking) probeAll(ctx context.Context, nodes []id.Node, fetch *grouppb.SnapshotRef) []probe {
+	round, endRound := context.WithCancel(ctx)
+	defer endRound()
+	var asked atomic.Int64
+	noteAsked := func() {
+		if asked.Add(1) == int64(len(nodes)) {
+			endRound()
+		}
+	}
 	probes, finished := make([]probe, len(nodes)), make([]chan struct{}, len(nodes))
 	for i, node := range nodes {
 		finished[i] = make(chan struct{})
 		ask := func() {
 			defer close(finished[i])
 			probes[i] = t.probe(ctx, node, fetch)
+			noteAsked()
+			for fetch != nil && !t.covers(probes[i].held) && t.env.Sleep(round, maxPause) == nil {
+				if again := t.probe(round, node, fetch); again.err == nil {
+					probes[i] = again
+				}
+			}
 		}
 		if !t.env.Spawn(ask) {
 			probes[i] = probe{node: node, err: api.ErrClosed}
+			noteAsked()
 			close(finished[i])
 		}
 	}

@@ -3,6 +3,7 @@ package takesnapshot
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -169,17 +170,26 @@ func TestEndlessTransferEndsWithTheContext(t *testing.T) {
 }
 
 func TestContextErrorNamesOnlyMembersWithoutTheSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		g := &scriptedGroup{members: []member{{}, {}, {hangs: true}}}
-		err := g.take(ctx)
-		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Fatalf("got %v, want the context's error", err)
-		}
-		text := err.Error()
-		if !strings.Contains(text, "1 of 3") || !strings.Contains(text, memberNode(2).String()) || strings.Contains(text, memberNode(1).String()) {
-			t.Errorf("got %q, want only the third member", text)
-		}
-	})
+	for name, test := range map[string]struct {
+		members []member
+		lacking string // an x for each member that the error names
+	}{
+		"the others hold it":           {[]member{{}, {}, {hangs: true}}, "--x"},
+		"one fetches it meanwhile":     {[]member{{}, {holdsAt: 300 * time.Millisecond}, {hangs: true}}, "--x"},
+		"only another member holds it": {[]member{{holdsAt: never}, {}, {hangs: true}}, "x-x"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			err := (&scriptedGroup{members: test.members}).take(ctx)
+			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), fmt.Sprint(strings.Count(test.lacking, "x"), " of 3")) {
+				t.Fatalf("%s: got %v, want the context's error and the number of members without the snapshot", name, err)
+			}
+			for i, mark := range test.lacking {
+				if isNamed := strings.Contains(err.Error(), memberNode(i).String()); isNamed != (mark == 'x') {
+					t.Errorf("%s: member %d is named: %t: %v", name, i, isNamed, err)
+				}
+			}
+		})
+	}
 }

@@ -49,6 +49,8 @@ const (
 	firstPause, maxPause = 5 * time.Millisecond, 250 * time.Millisecond
 	// maxSearchPause is the longest pause while no replica answers. Each round costs a commit of the catalog.
 	maxSearchPause = 2 * time.Second
+
+	searchStage = "looking for a replica that reaches a quorum"
 )
 
 // Call has the arguments of raftgroup.Host.TakeSnapshot, which documents them.
@@ -90,7 +92,7 @@ func Take(ctx context.Context, env *hostenv.Env, call Call) (Goal, error) {
 		Call: call, env: env, began: env.Clock.Now(), informant: env.Node,
 		failingSince: map[id.Node]time.Time{}, checked: map[id.Node]error{},
 	}
-	t.enter("looking for a replica that reaches a quorum")
+	t.enter(searchStage)
 	err := t.run(ctx)
 	if _, isUpgrade := errors.AsType[*api.UpgradeError](err); err == nil || isUpgrade {
 		return t.goal, env.Named(call.Structure, err)
@@ -107,6 +109,7 @@ func (t *taking) run(ctx context.Context) error {
 		wasOpening := t.IsOpening() // first, because a session that opens during describe may be missing from the view
 		view, err := t.describe(ctx)
 		if err != nil || t.goal.Commits == 0 {
+			t.stage = searchStage // the error must not blame the nodes that the last step has waited for
 			return err
 		}
 		if held := t.findHeld(ctx, view); held != nil {
