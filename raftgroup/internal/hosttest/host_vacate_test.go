@@ -93,6 +93,29 @@ func TestVacate(t *testing.T) {
 	}
 }
 
+func TestOnlyVoterLeavesWithoutAnElectionTimeout(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := rig.New(t, 2, 23)
+		s := c.Born(rig.Structure(9), 1, raftgroup.Options{})
+		goes, _ := awaitLeader(c, s)
+		stays := c.Nodes[1-slices.Index(c.Nodes, goes)]
+		c.Wait(time.Minute, "a learner", func() bool { return holds(stays, s) })
+		writer := subscribe(t, stays, raftgroup.SubscriptionConfig{Structure: s})
+		left, _ := leaving(goes)
+		for written := 1; holds(goes, s) || written < 100; written++ {
+			writer.propose(fmt.Sprint("write", written), 1)
+			c.Wait(500*time.Millisecond, "a commit", func() bool { return writer.count() == written })
+			if time.Sleep(20 * time.Millisecond); written > 1000 {
+				t.Fatal("the voter does not leave")
+			}
+		}
+		if err := <-left; err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
 // TestVacateWaits has a node want to leave whose going would leave too few: a
 // dead voter is no reason to have fewer. It stays, as it was, and says what is
 // here; once the dead one is back, it can go.

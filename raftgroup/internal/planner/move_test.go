@@ -36,6 +36,18 @@ func TestMoveSwapsVoters(t *testing.T) {
 	}
 }
 
+// If Raft left the joint configuration by itself, the leader would step down before the new voter could take over.
+func TestOnlyVoterThatLeavesStaysJoint(t *testing.T) {
+	s := newScene(t, 1, 2, 1, grouplog.Options{})
+	s.on[2], s.conf.Learners, s.nodes[0].Leaving = sceneNode(2), []uint64{2}, true
+	v := s.survey()
+	v.HasWritten = map[id.Replica]bool{2: true}
+	want := []*raftpb.ConfChangeSingle{SingleChange(raftpb.ConfChangeAddNode, 2), SingleChange(raftpb.ConfChangeRemoveNode, 1)}
+	if d := v.Decide(); !reflect.DeepEqual(d.Change, want) || !d.StayJoint {
+		t.Errorf("%+v", d)
+	}
+}
+
 func TestMoveWaitsOrYields(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*View)

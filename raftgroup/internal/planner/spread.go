@@ -164,8 +164,8 @@ func (v *View) moveVote(d *Decision, old id.Replica, node id.Node, needed []id.N
 		d.replaceVoter(old, l, what)
 		if v.isOfTwoNodes() || v.keepsCopy(old) { // of two nodes, the old voter has the only other copy
 			d.Change[1] = SingleChange(raftpb.ConfChangeAddLearnerNode, old)
-			d.StayJoint = v.isOfTwoNodes() || old == v.Self
 		}
+		d.StayJoint = v.isOfTwoNodes() || old == v.Self
 	}
 }
 

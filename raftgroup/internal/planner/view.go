@@ -363,7 +363,7 @@ func (v *View) replace(d *Decision) bool {
 	if !v.waitsForWrite(d, what, next) {
 		d.replaceVoter(old, l, what)
 		d.Change[1] = v.dismiss(old, next)
-		d.StayJoint = old == v.Self && d.Change[1].GetType() == raftpb.ConfChangeAddLearnerNode
+		d.StayJoint = old == v.Self
 	}
 	return true
 }
