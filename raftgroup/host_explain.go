@@ -14,15 +14,18 @@ import (
 // should be, where no leader does: because there is none, or it has not said
 // anything yet to a node that leaves.
 type explainer struct {
-	leaving bool
-	nodes   func() []Node
-	prober  ability.Prober   // may be nil
-	seen    map[id.Node]bool // the nodes that are up; nil: not asked yet
+	self     id.Node
+	leaving  bool
+	nodes    func() []Node
+	prober   ability.Prober   // may be nil
+	contacts ability.Contacts // may be nil
+	seen     map[id.Node]bool // the nodes that are up; nil: not asked yet
 }
 
 func (h *Host) explainer() explainer {
 	p, _ := h.env.Directory.(ability.Prober)
-	return explainer{leaving: h.env.Leaving.Load(), nodes: h.env.LiveNodes, prober: p}
+	c, _ := h.env.Directory.(ability.Contacts)
+	return explainer{self: h.env.Node, leaving: h.env.Leaving.Load(), nodes: h.env.LiveNodes, prober: p, contacts: c}
 }
 
 // waits is what a replica's status says, or what is to be said for it.
@@ -52,7 +55,7 @@ func isLeaderless(st *GroupStatus) bool {
 	return follows(st) && st.Leader == 0 && !st.Deleted && len(st.Voters) > 0
 }
 
-// leaderless says who is missing for a leader, as far as gossip tells.
+// leaderless says who is missing for a leader, as far as gossip and this node's connections tell.
 func (e *explainer) leaderless(st *GroupStatus) string {
 	if e.seen == nil {
 		e.seen = make(map[id.Node]bool)
@@ -60,13 +63,17 @@ func (e *explainer) leaderless(st *GroupStatus) string {
 			e.seen[n.ID] = e.prober == nil || !e.prober.Silent(n.ID)
 		}
 	}
-	var missing []string
+	var missing, unheard []string
 	for _, node := range st.Voters {
-		if !e.seen[node] {
+		switch {
+		case !e.seen[node]:
 			missing = append(missing, node.String())
+		case node != e.self && e.contacts != nil && !e.contacts.Hears(node):
+			unheard = append(unheard, node.String())
 		}
 	}
 	slices.Sort(missing)
+	slices.Sort(unheard)
 	voters := len(st.Voters)
 	there, who := voters-len(missing), ""
 	if len(missing) > 0 {
@@ -75,11 +82,15 @@ func (e *explainer) leaderless(st *GroupStatus) string {
 	if st.Joint {
 		who += "; a membership change is in progress, which also needs a majority of the former voters"
 	}
-	if need := majority.Of(voters); there < need {
+	need := majority.Of(voters)
+	if there < need {
 		return fmt.Sprintf("no leader: %d of %d voters are up, and %d needed%s", there, voters, need, who)
 	}
 	if e.leaving && st.Waits != "" {
 		who += "; " + st.Waits // who was asked, and what came of it
+	}
+	if there -= len(unheard); there < need {
+		return fmt.Sprintf("no leader: this node hears from %d of %d voters, and needs %d: it may be cut off from %s%s", there, voters, need, strings.Join(unheard, ", "), who)
 	}
 	return fmt.Sprintf("no leader, although %d of %d voters are up: an election is running, their replicas have stopped, or they cannot reach each other%s", there, voters, who)
 }

@@ -12,6 +12,7 @@ import (
 // Directory has all optional methods of a raftgroup.Directory and a catalog.Directory. Hosted is raftgroup.Hosted.
 type Directory[Hosted any] interface {
 	Prober
+	Contacts
 	DelayedLinks
 	DegradedLinks
 	DownVoters
@@ -24,6 +25,9 @@ type Directory[Hosted any] interface {
 
 // Prober reports whether a node has stopped answering, because the list of live nodes lags.
 type Prober interface{ Silent(id.Node) bool }
+
+// Contacts reports whether this node has lately heard from another. A Prober takes much longer to notice a cut.
+type Contacts interface{ Hears(id.Node) bool }
 
 // DelayedLinks reports whether the link to a node loses packets or delays messages.
 type DelayedLinks interface{ Delays(id.Node) bool }

@@ -30,6 +30,9 @@ func (d fullDirectory) Silent(peer id.Node) bool {
 	return o == nil || !o.up || o.paused || d.n.s.net.cut[[2]int{d.n.number, o.number}]
 }
 
+// Hears implements ability.Contacts.
+func (d fullDirectory) Hears(peer id.Node) bool { return !d.Silent(peer) }
+
 // Delays implements ability.DelayedLinks. Packet loss affects all links alike.
 func (d fullDirectory) Delays(peer id.Node) bool {
 	return peer != d.n.id && d.n.s.net.loss >= degradingLoss

@@ -1,0 +1,31 @@
+package raftgroup
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+type heardNodes []id.Node
+
+func (h heardNodes) Hears(node id.Node) bool { return slices.Contains(h, node) }
+
+func TestLeaderlessGroupCountsOnlyVotersThatAreHeard(t *testing.T) {
+	t.Parallel()
+	a, b, c, learner := id.Node{1}, id.Node{2}, id.Node{3}, id.Node{4}
+	all := []Node{{ID: a}, {ID: b}, {ID: c}, {ID: learner}}
+	for want, e := range map[string]explainer{
+		"although 3 of 3 voters are up":                                               {self: a, contacts: heardNodes{b, c}},
+		"although 2 of 3 voters are up":                                               {self: a, contacts: heardNodes{c}},
+		"hears from 1 of 3 voters, and needs 2: it may be cut off from " + b.String(): {self: a, contacts: heardNodes{}},
+		"hears from 0 of 3 voters":                                                    {self: learner, contacts: heardNodes{}},
+		"no leader: 1 of 3 voters are up":                                             {self: a, contacts: heardNodes{}, seen: map[id.Node]bool{a: true}},
+	} {
+		e.nodes = func() []Node { return all }
+		if got := e.leaderless(&GroupStatus{Voters: map[id.Replica]id.Node{1: a, 2: b, 3: c}}); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
