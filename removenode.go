@@ -26,9 +26,11 @@ var (
 // Add the replacement first. Without a spare node, a structure with three voters keeps one voter and one learner, so
 // one disk alone acknowledges its writes until a node is added. Five voters become three.
 //
-// The call returns nil when all live nodes have recorded the removal, and none of their replicas lists the node.
-// A structure without a quorum cannot drop the node, so give ctx a deadline. If ctx ends first, the error says what
-// is missing, and a recorded removal continues. A removed node that returns is admitted again.
+// The call returns nil when all live nodes have recorded the removal, none of their replicas lists the node, and they
+// include a majority of the catalog's voters. It does not wait for a node whose disk is full once the others are done.
+// A structure without a quorum cannot drop the node, and a caller that is cut off gets no confirmation, so give ctx a
+// deadline. If ctx ends first, the error says what is missing, and a recorded removal continues. A removed node that
+// returns is admitted again.
 //
 // It is safe to repeat the call. A name means the node of that name that is down, or else a former voting node
 // that has had the name. It never means the replacement of that node: use the ID to remove a replacement that has failed too.

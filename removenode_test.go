@@ -2,16 +2,20 @@ package copycat_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
+	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
@@ -169,4 +173,57 @@ func TestRemoveNodeUnderKeepOpenBesideAFullDisk(t *testing.T) {
 		modelrig.Is(s, keeper.Close(s.Context()), nil)
 		s.expectVoters(3, lost)
 	})
+}
+
+func TestRemoveNodeFromACutOffNode(t *testing.T) {
+	long.Medium(t)
+	inRemovalScene(t, []string{"ann", "bob", "cid", "client"}, func(s removalScene) {
+		lost := s.id(2)
+		s.Crash(2)
+		heal := s.Isolate(3)
+		time.Sleep(2 * gossipNotices)
+		ctx, cancel := context.WithTimeout(s.Context(), 10*time.Second)
+		defer cancel()
+		if err := copycat.RemoveNode(ctx, s.Node(3), lost); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "cut off") {
+			s.Fatalf("got %v, want a timeout that names the cause", err)
+		}
+		time.AfterFunc(5*time.Second, heal)
+		_ = s.remove(s.Node(3), lost, nil)
+		s.expectVoters(1, lost)
+	})
+}
+
+// The other three of five voters are a majority, and a spare node takes the vote.
+func TestRemoveNodeBesideADiskThatStaysFull(t *testing.T) {
+	t.Parallel()
+	const full, gone = 1, 4
+	for _, caller := range []int{0, full} {
+		t.Run(fmt.Sprint("through node ", caller), func(t *testing.T) {
+			long.Only(t)
+			inRemovalScene(t, []string{"ann", "bob", "cid", "dan", "eve"}, func(s removalScene) {
+				wide := modelrig.Must(kv.Open[int](s.Context(), s.Node(0), "wide", kv.WithPlacement(copycat.WithVoters(5))))(s)
+				modelrig.Is(s, s.Node(0).WaitHealthy(s.Context()), nil)
+				lost := s.id(gone)
+				s.Crash(gone)
+				s.Add(func(_ int, cfg *copycat.Config) { cfg.NodeName, cfg.DataCenter = "fay", "oslo" })
+				modelrig.Is(s, s.Start(5), nil)
+				s.FillDisk(full, 0)
+				modelrig.Must(wide.Put(s.Context(), "tea", 1))(s)
+				time.Sleep(gossipNotices)
+				ctx, cancel := context.WithTimeout(s.Context(), 20*time.Second)
+				defer cancel()
+				modelrig.Is(s, copycat.RemoveNode(ctx, s.Node(caller), lost), nil)
+				if g, _ := s.Node(0).DataStructureStatus(copycat.NamedID("wide")); slices.Contains(g.Voters, lost) {
+					s.Errorf("the voters are still %v", g.Voters)
+				}
+				s.FreeDisk(full)
+				time.Sleep(5 * time.Second)
+				var stored datadir.Identity
+				modelrig.Is(s, json.Unmarshal(modelrig.Must(vfs.ReadFile(s.Disk(full), "/copycat/"+datadir.IdentityFile, 1<<20))(s), &stored), nil)
+				if !slices.Contains(stored.Removed, lost) {
+					s.Errorf("with space again, the node has stored the removals %v", stored.Removed)
+				}
+			})
+		})
+	}
 }

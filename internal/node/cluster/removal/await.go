@@ -19,10 +19,14 @@ func (s *Service) ResolveAndRemove(ctx context.Context, nameOrID string) error {
 	if err != nil {
 		return err
 	}
+	return removeTarget(ctx, nameOrID, target, func() (nodestatus.Removal, error) { return s.Remove(ctx, target.Node.String(), true) })
+}
+
+func removeTarget(ctx context.Context, nameOrID string, target nodestatus.RemovalTarget, round func() (nodestatus.Removal, error)) error {
 	if !target.Replaces.IsZero() {
 		return fmt.Errorf("%w %q: give the ID of the former node, %s, or of its replacement, %s", names.ErrAmbiguous, nameOrID, target.Replaces, target.Node)
 	}
-	return Await(ctx, func() (nodestatus.Removal, error) { return s.Remove(ctx, target.Node.String(), true) })
+	return Await(ctx, round)
 }
 
 // Await repeats a round of a removal until nothing is left or ctx has ended. Repeating it reaches the nodes that were restarting.

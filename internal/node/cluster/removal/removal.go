@@ -15,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
@@ -23,6 +24,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -55,6 +57,8 @@ type removalRequest struct {
 	Node   string   `json:"node"`
 	Apply  bool     `json:"apply,omitempty"`  // false: only answer
 	Places []string `json:"places,omitempty"` // gossip addresses to forget
+	// Stalled are the structures that a node with a full disk has reported. Their leaders answer for that node.
+	Stalled []id.Structure `json:"stalled,omitempty"`
 }
 
 // removalAnswer is what one node knows of the node to remove.
@@ -67,14 +71,25 @@ type removalAnswer struct {
 	// FewestVoters is nodestatus.Removal.FewestVoters for the replicas here.
 	FewestVoters int `json:"fewest_voters,omitempty"`
 
-	from id.Node
-	err  error
+	// Earlier releases send none of these four.
+	CatalogVoters []id.Node        `json:"catalog_voters,omitempty"` // as the replica here knows them
+	Stalled       []stalledReplica `json:"stalled,omitempty"`        // of those in Listed
+	Led           []id.Structure   `json:"led,omitempty"`            // of removalRequest.Stalled, those that this node leads
+	Unstored      bool             `json:"unstored,omitempty"`       // the disk is too full to store the removal
+
+	from         id.Node
+	holdsCatalog bool // according to gossip
+	err          error
 }
 
 // Remove checks with all live nodes that a node is gone, and removes it if apply is set.
 func (s *Service) Remove(ctx context.Context, name string, apply bool) (nodestatus.Removal, error) {
+	return runRound(ctx, s.askRemoval, name, apply)
+}
+
+func runRound(ctx context.Context, ask func(context.Context, removalRequest) []removalAnswer, name string, apply bool) (nodestatus.Removal, error) {
 	req := removalRequest{Node: name}
-	answers := s.askRemoval(ctx, req)
+	answers := ask(ctx, req)
 	if ctx.Err() != nil { // a peer that sees the node alive may have had no time to say so
 		return nodestatus.Removal{}, context.Cause(ctx)
 	}
@@ -84,10 +99,13 @@ func (s *Service) Remove(ctx context.Context, name string, apply bool) (nodestat
 	}
 	for _, a := range answers {
 		req.Places = append(req.Places, a.Places...)
+		for _, r := range a.Stalled {
+			req.Stalled = append(req.Stalled, r.Structure)
+		}
 	}
 	slices.Sort(req.Places)
 	req.Apply, req.Places = true, slices.Compact(req.Places)
-	after, err := sumRemoval(name, s.askRemoval(ctx, req))
+	after, err := sumRemoval(name, ask(ctx, req))
 	after.FewestVoters = before.FewestVoters // some groups may have changed their voters by now
 	return after, err
 }
@@ -113,6 +131,8 @@ func sumRemoval(name string, answers []removalAnswer) (out nodestatus.Removal, e
 	if !known {
 		return out, fmt.Errorf("%s: %w: it is neither in gossip nor a member of any structure", name, ErrUnknownNode)
 	}
+	discountStalled(&out, answers)
+	out.Unreached = append(out.Unreached, missingEvidence(out, answers)...)
 	return out, nil
 }
 
@@ -123,9 +143,11 @@ func (s *Service) askRemoval(ctx context.Context, req removalRequest) []removalA
 	if err != nil || own.Alive {
 		return []removalAnswer{own}
 	}
+	holders := s.Peers.Gossip().Holders(catalog.ID)
 	answers := rpc.AskAll(ctx, removalTimeout, s.Peers.Live(), func(ctx context.Context, peer gossip.Node) removalAnswer {
 		a, err := s.callRemoval(ctx, peer.ID, req)
 		a.from, a.err = peer.ID, err
+		a.holdsCatalog = slices.ContainsFunc(holders, func(h gossip.Holding) bool { return h.Node == peer.ID })
 		return a
 	})
 	return slices.Insert(answers, 0, own)
@@ -163,6 +185,7 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 	if err != nil {
 		return a, err
 	}
+	a.Led = s.led(req.Stalled) // first, so that Listed is no older
 	live := s.Peers.LiveVoters()
 	isGone := func(n id.Node) bool { return n == gone || IsRemoved(s.Dir, n) }
 	for st := range s.Host.Statuses() {
@@ -173,9 +196,15 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 		if a.Listed++; st.Leader == 0 {
 			a.Leaderless++
 		}
+		if st.DiskFull {
+			a.Stalled = append(a.Stalled, stalledReplica{st.Group.Structure, st.Leader == 0})
+		}
 		if voters := slices.Collect(maps.Values(st.Voters)); slices.Contains(voters, gone) {
 			a.FewestVoters = fewest(a.FewestVoters, remainingVoters(voters, isGone, live, st.Options.Placement()))
 		}
+	}
+	if st, held := s.Host.GroupStatus(catalog.ID); held && !st.Failed {
+		a.CatalogVoters = slices.Collect(maps.Values(st.Voters))
 	}
 	g, removed := s.Peers.Gossip(), IsRemoved(s.Dir, gone)
 	seen, known := g.Node(gone)
@@ -185,14 +214,20 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 	if !req.Apply {
 		return a, nil
 	}
-	if a.Alive = !g.Forget(gone, req.Places...); a.Alive || removed {
+	if a.Alive = !g.Forget(gone, req.Places...); a.Alive {
 		return a, nil
 	}
-	s.Log.Warn("an operator removes a node", "node", gone.String())
-	defer s.Peers.RosterService.Update()
-	return a, s.Dir.Change(func(i *datadir.Identity) {
-		i.Removed = slices.Concat([]string{gone.String()}, i.Removed[:min(len(i.Removed), maxRemoved-1)])
-	})
+	if !removed {
+		s.Log.Warn("an operator removes a node", "node", gone.String())
+		defer s.Peers.RosterService.Update()
+		s.Dir.Amend(func(i *datadir.Identity) { // a leader must act on it also while its disk is full
+			i.Removed = slices.Concat([]string{gone.String()}, i.Removed[:min(len(i.Removed), maxRemoved-1)])
+		})
+	}
+	if err = s.Dir.Save(); errors.Is(err, vfs.ErrNoSpace) {
+		a.Unstored, err = true, nil
+	}
+	return a, err
 }
 
 // remainingVoters predicts how many voters a group has once its leader has replaced or dropped those that are gone.
@@ -224,16 +259,17 @@ func IsRemoved(dir *datadir.Dir, other id.Node) bool {
 }
 
 // Readmit revokes the removal of nodes that have returned, so that their next restart is an ordinary one.
+// It also stores the changes that a full disk has refused.
 func (s *Service) Readmit() {
 	returned := func(name string) bool {
 		other, err := id.ParseNode(name)
 		seen, _ := s.Peers.Known(other)
 		return err == nil && seen.Alive
 	}
-	if !slices.ContainsFunc(s.Dir.Identity().Removed, returned) {
-		return
+	if slices.ContainsFunc(s.Dir.Identity().Removed, returned) {
+		s.Dir.Amend(func(i *datadir.Identity) { i.Removed = slices.DeleteFunc(slices.Clone(i.Removed), returned) })
 	}
-	if err := s.Dir.Change(func(i *datadir.Identity) { i.Removed = slices.DeleteFunc(slices.Clone(i.Removed), returned) }); err != nil {
-		s.Log.Warn("return of a removed node not stored", "error", err)
+	if err := s.Dir.Save(); err != nil {
+		s.Log.Debug("the list of removed nodes is not stored", "error", err) // the next call tries again, and a condition reports the disk
 	}
 }

@@ -31,6 +31,7 @@ type Dir struct {
 	lock io.Closer
 
 	writing iolock.Mutex // held over a change and its file: one must not overtake another
+	unsaved bool         // id has changes that the file lacks; guarded by writing
 	mu      sync.Mutex   // guards id; taken after writing, and never held over the disk
 	id      Identity
 }
@@ -145,8 +146,31 @@ func (d *Dir) write(f func(*Identity)) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.id = next
+	d.id, d.unsaved = next, false
 	return nil
+}
+
+// Amend changes the identity in memory, for a change that must take effect on a full disk too, and that a crash may
+// lose. Save or the next Change stores it.
+func (d *Dir) Amend(f func(*Identity)) {
+	d.writing.Lock()
+	defer d.writing.Unlock()
+	next := d.Identity()
+	f(&next)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.id, d.unsaved = next, true
+}
+
+// Save stores what Amend has changed, if anything. An error is ErrUnusable.
+func (d *Dir) Save() error {
+	d.writing.Lock()
+	unsaved := d.unsaved
+	d.writing.Unlock()
+	if !unsaved {
+		return nil
+	}
+	return d.Change(func(*Identity) {})
 }
 
 // Append adds data to the end of a file in the directory, durably. It creates the file if needed.
