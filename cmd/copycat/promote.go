@@ -18,7 +18,7 @@ const promoteTimeout = 5 * time.Minute
 func promote(ctx context.Context, t *task) error {
 	var req nodestatus.PromoteRequest
 	t.flags.BoolVar(&req.DryRun, "dry-run", false, "show each structure's copy and its last write, and change nothing")
-	t.flags.BoolVar(&req.Force, "force", false, "proceed without silent nodes of this data center, without structures that have no copy here, and beside two other data centers")
+	t.flags.BoolVar(&req.Force, "force", false, "proceed without silent nodes of this data center, without structures that have no copy here, beside two other data centers, and beside one that rejects the certificate")
 	t.destructive()
 	t.timeout, t.flags.Lookup("timeout").DefValue = promoteTimeout, promoteTimeout.String()
 	if _, err := t.parse(ctx, "", "Makes the data center of the node on DIR the primary one, after the other of two is lost. Structures continue from\n"+

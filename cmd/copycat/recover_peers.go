@@ -43,13 +43,27 @@ func readKeyFile(file string) ([]byte, error) {
 // checkRunning reports all running nodes that stand against the plan at once, the directory's own included.
 func (q *question) checkRunning(ctx context.Context, p *recoveryPlan) error {
 	locked := operator.CheckStopped(q.dirs[0])
-	if q.running == askNone || p.witness != nil && p.witness.HasCatalog {
+	if q.running == askNone {
 		return locked
+	}
+	if p.witness != nil && p.witness.HasCatalog {
+		return errors.Join(locked, q.checkUnheard(p))
 	}
 	p.peers = slices.DeleteFunc(operator.FindPeers(ctx, p.reports, q.key), func(peer operator.Peer) bool {
 		return locked != nil && peer.NodeID == p.reports[0].Identity.NodeID
 	})
 	return errors.Join(locked, q.checkPeers(p))
+}
+
+// checkUnheard refuses if the witness could not ask a running node for its replica of a structure in the plan.
+func (q *question) checkUnheard(p *recoveryPlan) error {
+	for _, c := range p.chosen {
+		if nodes := c.Unheard(); len(nodes) > 0 && !q.over.Lesser {
+			return fmt.Errorf("%w:\n  %s may have replicas on running nodes that do not answer: %s\nRepair their credentials or links, or stop them (-force overrules this)",
+				errQuorumMayLive, caseName(c), strings.Join(nodes, ", "))
+		}
+	}
+	return nil
 }
 
 // checkPeers refuses if a peer may hold replicas that the plan does not know.

@@ -158,7 +158,13 @@ func (n *Node) changeUpgrade(ctx context.Context, req nodestatus.UpgradeChange) 
 func (n *Node) holdings(ctx context.Context, s id.Structure) (nodestatus.Holdings, error) {
 	r, held, err := n.Catalog.Holdings(ctx, s)
 	record := nodestatus.Record{Birth: r.Incarnation.Birth, Recovery: r.Incarnation.Recovery, Deleted: r.Deleted, Follows: r.Follows}
-	return nodestatus.Holdings{Record: record, Nodes: publicHoldings(held)}, err
+	nodes := publicHoldings(held)
+	for i, runs := range rpc.AskAll(ctx, 0, held, func(ctx context.Context, h catalog.Holding) bool {
+		return h.Err != nil && n.Peers.Running(ctx, h.Node)(h.Err)
+	}) {
+		nodes[i].Runs = runs
+	}
+	return nodestatus.Holdings{Record: record, Nodes: nodes}, err
 }
 
 // forget gives up a structure of which nothing is left.

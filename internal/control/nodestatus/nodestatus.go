@@ -82,6 +82,7 @@ type Holding struct {
 	NodeID string `json:"node_id"`
 	Life   string `json:"life,omitempty"`  // of the replica that it uses, or that has stopped; empty: it has none
 	Error  string `json:"error,omitempty"` // it did not answer
+	Runs   bool   `json:"runs,omitempty"`  // despite Error; an earlier release does not say
 }
 
 // Health says whether every structure with a replica on the node could do without a node.
@@ -198,7 +199,7 @@ func Text(err error) string {
 type Removal struct {
 	Listed     int      `json:"listed"`              // replicas that list it as a member
 	Leaderless int      `json:"leaderless"`          // of those, how many know no leader
-	Unreached  []string `json:"unreached,omitempty"` // live nodes that did not answer, and why
+	Unreached  []string `json:"unreached,omitempty"` // the nodes whose confirmation is missing, and why
 	// FewestVoters is the smallest number of voters that a group in which it votes will have without it.
 	// It is zero if there is no such group with a quorum, and from an earlier release.
 	FewestVoters int `json:"fewest_voters,omitempty"`

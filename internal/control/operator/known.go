@@ -16,6 +16,8 @@ type Fact struct {
 	Record catalog.Record // its zero: the catalog knows of no birth
 	Now    bool           // it is the catalog's own answer, and not what a directory remembers
 	Uses   []Use          // by which nodes' own answers there are replicas now
+	// Unheard are the nodes that may have a replica and run, but have not answered, each with the cause.
+	Unheard []string
 }
 
 // Use is a node's own word that it has a replica. It may have stopped there, and run
@@ -99,6 +101,14 @@ func (c *Case) Moved() string {
 		}
 	}
 	return ""
+}
+
+// Unheard lists the running nodes that may have a replica and have not answered, each with the cause.
+func (c *Case) Unheard() (nodes []string) {
+	for _, f := range c.facts {
+		nodes = append(nodes, f.Unheard...)
+	}
+	return nodes
 }
 
 // IsKnown reports whether the catalog itself was asked about the structure.

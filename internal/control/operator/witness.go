@@ -123,6 +123,9 @@ func (w *Witness) ask(ctx context.Context, s id.Structure) (Fact, error) {
 		if !w.HasCatalog && w.misses(n) {
 			return Fact{}, fmt.Errorf("node %s counts as alive but does not answer (%s); reconnect it, or stop it and retry when copycat status %s shows it as dead", n.NodeID, n.Error, w.dir)
 		}
+		if n.Runs && w.misses(n) {
+			f.Unheard = append(f.Unheard, fmt.Sprintf("node %s (%s)", n.NodeID, n.Error))
+		}
 		if n.Life == "" {
 			continue
 		}

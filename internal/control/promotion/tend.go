@@ -14,7 +14,7 @@ import (
 func (s *Service) Tend(ctx context.Context) {
 	// A node stops being treated as down once gossip has noticed its loss, or it answers again.
 	rpc.AskAll(ctx, probeTime, s.Peers.MarkedDown(), func(ctx context.Context, node id.Node) struct{} {
-		if known, _ := s.Peers.Known(node); !known.Alive || s.reaches(ctx, node) {
+		if known, _ := s.Peers.Known(node); !known.Alive || s.reach(ctx, node) == nil {
 			s.Peers.Unmark(node)
 		}
 		return struct{}{}

@@ -1,17 +1,15 @@
 package health
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 
 	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/security"
-	"github.com/copycat-replication/copycat/transport"
 )
 
 func (f *Facts) expiryConditions() []Condition {
@@ -25,7 +23,7 @@ func (f *Facts) rejectionConditions(others []Condition) []Condition {
 	for _, peer := range f.Peers {
 		switch r := f.Probes[peer.ID]; {
 		case r.Err == nil || r.silent():
-		case isRejection(r.Err):
+		case rpc.IsRejection(r.Err):
 			rejections = append(rejections, fmt.Sprintf("node %s: %v", peer.ID, r.Err))
 		case f.Config.TLS == nil && peer.Security.TLS == security.Required:
 			rejections = append(rejections, fmt.Sprintf("node %s requires TLS, and this node has none", peer.ID))
@@ -48,14 +46,6 @@ func (f *Facts) rejectionConditions(others []Condition) []Condition {
 	return tlsCondition(condition.CredentialsRejected, condition.Warning,
 		errors.New("keys or certificates do not match: "+strings.Join(rejections, "; ")),
 		"give both nodes the same ClusterKey, and valid certificates from the same CA; copycat status on the other node shows faults of its certificate")
-}
-
-// isRejection reports whether either side has refused the other's key or certificate.
-func isRejection(err error) bool {
-	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
-	_, plain := errors.AsType[tls.RecordHeaderError](err)
-	op, failed := errors.AsType[*net.OpError](err)
-	return unverified || plain || failed && op.Op == "remote error" /* a TLS alert */ || errors.Is(err, transport.ErrBadKey)
 }
 
 // blameCredentials makes a fault of the credentials as severe as its consequences, so that it is listed first, and

@@ -1,0 +1,17 @@
+package rpc
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+
+	"github.com/copycat-replication/copycat/transport"
+)
+
+// IsRejection reports whether either side has refused the other's key or certificate.
+func IsRejection(err error) bool {
+	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
+	_, plain := errors.AsType[tls.RecordHeaderError](err)
+	op, failed := errors.AsType[*net.OpError](err)
+	return unverified || plain || failed && op.Op == "remote error" /* a TLS alert */ || errors.Is(err, transport.ErrBadKey)
+}
