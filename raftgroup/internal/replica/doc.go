@@ -76,7 +76,8 @@ package replica
 // fetch that frees more than it takes may use the reserve. One that runs out of space removes its partial file.
 //
 // An ordinary Propose waits before it gets a sequence number, so it cannot block a later deletion. Changes from Send
-// keep their order and are written ahead of it.
+// keep their order and are written ahead of it. If its session has a TTL, the replica counts as full from then on, so
+// that the session expires unless the group writes into the reserve. An idle replica keeps its sessions.
 //
 // The reserve is only free space, which another program can take. So the WAL also holds a ballast file, and removes it
 // when such a write finds the disk full.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
@@ -16,6 +17,21 @@ func (SessionNodes) serve(g *Replica, reply func(map[uint64]id.Node, error)) {
 		nodes[session] = s.Node
 	}
 	reply(nodes, nil)
+}
+
+// LiveSessions asks for the live sessions, in any order.
+type LiveSessions struct{}
+
+func (LiveSessions) serve(g *Replica, reply func([]api.LiveSession, error)) {
+	if g.state == nil {
+		reply(nil, nil)
+		return
+	}
+	live := make([]api.LiveSession, 0, len(g.state.Sessions.Live))
+	for session, s := range g.state.Sessions.Live {
+		live = append(live, api.LiveSession{ID: api.SessionID(session), Node: s.Node, EarlyExpiry: s.ExpiresEarly()})
+	}
+	reply(live, nil)
 }
 
 // Subscribers asks the leader which nodes have sessions. It does not wake the group.

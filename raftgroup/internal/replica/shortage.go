@@ -13,6 +13,18 @@ import (
 
 // The step's side of a shortage: disk notices, and the node's share of the reserve. Package storagehealth has the rules.
 
+// noteDiskWaits begins a shortage if a proposal under a lease has waited for this node's disk, and reports whether one has.
+// The status then shows the full disk, which stops the keep-alives.
+func (g *Replica) noteDiskWaits() (waited bool) {
+	for _, sub := range g.sessions.subs {
+		if sub.port.TakeDiskWait() {
+			g.health.ExpectShortage(g.self)
+			waited = true
+		}
+	}
+	return waited
+}
+
 // followShortage follows the disks, and resumes a stalled replica that may use the reserve.
 func (g *Replica) followShortage(ticked bool) {
 	h := &g.health

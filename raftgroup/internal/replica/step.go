@@ -95,8 +95,8 @@ func (g *Replica) step(events []event, ticks int) {
 	if !g.awaitsTurn {
 		g.sessions.takeInboxes(g)
 	}
-	if g.health.HasShortage() {
-		g.followShortage(ticks > 0)
+	if diskWait := g.noteDiskWaits(); g.health.HasShortage() {
+		g.followShortage(ticks > 0 || diskWait)
 	}
 	g.reclaim.step(g, ticks > 0)
 	g.sessions.propose(g)

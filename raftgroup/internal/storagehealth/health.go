@@ -118,6 +118,9 @@ func (h *State) beginShortage(self id.Replica) *shortage {
 	return h.shortage
 }
 
+// ExpectShortage begins a shortage although no append was refused. The next Tick says whether this node's disk is full.
+func (h *State) ExpectShortage(self id.Replica) { h.beginShortage(self) }
+
 // Stall records that the log store has refused an append, and reports whether the disk has just become full.
 func (h *State) Stall(self id.Replica, now time.Time, usedReserve bool) (first bool) {
 	s := h.beginShortage(self)

@@ -27,6 +27,7 @@ type Proposals struct {
 	windowBytes   byteSemaphore
 	callers       atomic.Int32 // goroutines inside ProposeAndWait
 	reportedFull  atomic.Bool  // see awaitSpace
+	diskWait      atomic.Bool  // see noteDiskWait
 
 	mu           sync.Mutex
 	inbox        []grouplog.Proposal

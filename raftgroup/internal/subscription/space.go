@@ -85,6 +85,7 @@ func (ps *Proposals) awaitSpace(ctx context.Context) error {
 		ps.report(fmt.Errorf("structure %s: %w", ps.cfg.Structure, full))
 	}
 	for ; full != nil && !ps.leaving() && ps.progress.ctx.Err() == nil; full = ps.lacksSpace() {
+		ps.noteDiskWait()
 		if ps.env.Sleep(ctx, ps.env.TickInterval) != nil {
 			return fmt.Errorf("%w: %w: %w", api.ErrNeverCommitted, full, ctx.Err())
 		}
@@ -93,4 +94,20 @@ func (ps *Proposals) awaitSpace(ctx context.Context) error {
 		ps.reportedFull.Store(false)
 	}
 	return nil // offer refuses a proposal of a subscription that has ended
+}
+
+// noteDiskWait tells the replica that the owner of a lease cannot write. The waiting proposal never reaches the replica,
+// so an idle one would renew the lease for as long as the disk stays full. An owner that proposes nothing keeps its lease.
+func (ps *Proposals) noteDiskWait() {
+	g := ps.source()
+	isNews := g != nil && !g.Status().DiskFull && ps.env.DiskFull.Load()
+	if ps.cfg.SessionTTL > 0 && isNews && !ps.diskWait.Swap(true) {
+		ps.wakeSource()
+	}
+}
+
+// TakeDiskWait reports whether a proposal under a lease has waited for this node's disk since the last call.
+func (p Port) TakeDiskWait() bool {
+	waited := &p.s.proposals.diskWait
+	return waited.Load() && waited.Swap(false)
 }
