@@ -70,6 +70,8 @@ func (s *Subscription) CloseSession(ctx context.Context, session SessionID) erro
 type SessionStatus struct {
 	ID     SessionID
 	NodeID string
+	// EarlyExpiry says that its subscription has [WithEarlyExpiry].
+	EarlyExpiry bool
 	// Preference says how much the structure prefers that node's data center. It is greatest for the one of
 	// [WithPreferredDataCenter] or [SetPrimaryDataCenter], and falls along the list of [WithVoterDataCenters].
 	// It is zero elsewhere.

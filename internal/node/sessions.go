@@ -1,9 +1,9 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
@@ -12,9 +12,10 @@ import (
 
 // SessionStatus is copycat.SessionStatus.
 type SessionStatus struct {
-	ID         raftgroup.SessionID
-	NodeID     string
-	Preference int
+	ID          raftgroup.SessionID
+	NodeID      string
+	EarlyExpiry bool
+	Preference  int
 }
 
 // Sessions implements copycat.Subscription.Sessions.
@@ -23,7 +24,7 @@ func Sessions(ctx context.Context, subscription handled, s id.Structure) ([]Sess
 	if n == nil {
 		return nil, errors.ErrUnsupported
 	}
-	owners, err := n.host.SessionNodes(ctx, s)
+	live, err := n.host.LiveSessions(ctx, s)
 	if err != nil {
 		return nil, n.Explain(err)
 	}
@@ -32,10 +33,10 @@ func Sessions(ctx context.Context, subscription handled, s id.Structure) ([]Sess
 		options = g.Status().Options
 	}
 	scores := n.peers.Preference().Scores(options.Placement(), n.peers.Gossip().Nodes())
-	all := make([]SessionStatus, 0, len(owners))
-	for _, session := range slices.Sorted(maps.Keys(owners)) {
-		owner := owners[session]
-		all = append(all, SessionStatus{ID: raftgroup.SessionID(session), NodeID: owner.String(), Preference: scores[owner]})
+	all := make([]SessionStatus, 0, len(live))
+	for _, l := range live {
+		all = append(all, SessionStatus{ID: l.ID, NodeID: l.Node.String(), EarlyExpiry: l.EarlyExpiry, Preference: scores[l.Node]})
 	}
+	slices.SortFunc(all, func(a, b SessionStatus) int { return cmp.Compare(a.ID, b.ID) })
 	return all, nil
 }
