@@ -319,6 +319,58 @@ func TestLeaderWithAFullDiskIsReplaced(t *testing.T) {
 	})
 }
 
+// fillDisk returns when the node has noticed that its disk is full, although it has not written since.
+func (s *servers) fillDisk(node int) {
+	s.FillDisk(node, 0)
+	for s.groups[node].Subscription().DiskFull() == nil {
+		time.Sleep(time.Second)
+	}
+}
+
+func TestLeaderWhoseCommandWaitsForItsDiskIsReplaced(t *testing.T) {
+	for node := range 3 { // one of them leads the Raft group
+		t.Run(fmt.Sprint(node), func(t *testing.T) {
+			simulate(t, 3, func(t *testing.T, s *servers) {
+				s.openAll()
+				first := s.lead(node)
+				time.Sleep(10 * time.Second)
+				s.fillDisk(node)
+				waiting := modelrig.Go(func() (bool, error) { return true, first.Apply([]byte("k=x"), 0).Error() })
+				s.apply(s.leadWithin(15*time.Second, (node+1)%3, first), "k=y")
+				same(t, modelrig.Err(waiting()), raft.ErrLeadershipLost)
+			})
+		})
+	}
+}
+
+func TestIdleLeaderOutlastsAFullDiskAndCanResign(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *servers) {
+		s.openAll()
+		first := s.lead(0)
+		time.Sleep(10 * time.Second)
+		s.fillDisk(0)
+		time.Sleep(20 * time.Second)
+		modelrig.Is(t, first.Resign(s.ctx), nil)
+		s.leadWithin(5*time.Second, 1, first) // the Raft group may need another leader too
+	})
+}
+
+func TestLeaderOutlastsFullDisksEverywhere(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *servers) {
+		s.openAll()
+		l := s.lead(0)
+		time.Sleep(10 * time.Second)
+		for node := range 3 {
+			s.fillDisk(node)
+		}
+		modelrig.Is(t, l.Apply([]byte("k=x"), 20*time.Second).Error(), copycat.ErrDiskFull)
+		for node := range 3 {
+			s.FreeDisk(node)
+		}
+		s.apply(l, "k=y")
+	})
+}
+
 // hungLedger does not return from Apply until it is released.
 type hungLedger struct {
 	*ledger

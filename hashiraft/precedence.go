@@ -54,7 +54,8 @@ func (r rank) isAbove(other rank) bool {
 	return cmp.Or(cmp.Compare(other.resigned, r.resigned), cmp.Compare(r.preference, other.preference)) > 0
 }
 
-// ranksAbove counts the different ranks that are above that of the session self.
+// ranksAbove counts the different ranks of candidates that are above that of the session self. A session that does not
+// expire early is no candidate's, and would outlast its data center.
 func (v vacancy) ranksAbove(self copycat.SessionID, sessions []copycat.SessionStatus) int {
 	rankOf := func(s copycat.SessionStatus) rank {
 		return rank{1 + slices.IndexFunc(v.resigned, func(r resignedAt) bool { return r.session == s.ID }), s.Preference}
@@ -65,7 +66,7 @@ func (v vacancy) ranksAbove(self copycat.SessionID, sessions []copycat.SessionSt
 	}
 	own, above := rankOf(sessions[i]), make(map[rank]bool)
 	for _, s := range sessions {
-		if r := rankOf(s); r.isAbove(own) {
+		if r := rankOf(s); s.EarlyExpiry && r.isAbove(own) {
 			above[r] = true
 		}
 	}

@@ -95,6 +95,17 @@ func TestIdlePreferredCandidateOnlyDelaysTheOthers(t *testing.T) {
 	}, inSites("aab"))
 }
 
+func TestNobodyWaitsForAServerThatIsNoCandidate(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *servers) {
+		modelrig.Must(hashiraft.Open(s.ctx, s.Node(0), jobs, newLedger(), preferA))(t)
+		s.open(2)
+		began := time.Now()
+		if s.lead(2); time.Since(began) > 200*time.Millisecond {
+			t.Errorf("the only candidate leads after %v", time.Since(began))
+		}
+	}, inSites("aab"))
+}
+
 func TestEveryCandidateGetsATermWhileOthersResign(t *testing.T) {
 	for name, opt := range map[string]hashiraft.Option{"a preference": preferA, "none": nil} {
 		t.Run(name, func(t *testing.T) {
