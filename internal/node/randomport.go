@@ -12,38 +12,55 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
 )
 
-// errRandomPort names the usual reason why nodes that start from the same Config literal never meet.
-var errRandomPort = fmt.Errorf("this node has a random gossip port, because GossipPort is 0, and waits for peers at the default port %d; "+
-	"a peer with GossipPort 0 does not listen there: start from DefaultConfig(), or set GossipPort", nodeconfig.DefaultGossipPort)
+// randomPortError names the usual reason why nodes that start from the same Config literal never meet.
+type randomPortError struct {
+	field       string // of the port that carries gossip
+	defaultPort int
+}
+
+func (e *randomPortError) Error() string {
+	return fmt.Sprintf("this node has a random port, because %[1]s is 0, and waits for peers at the default port %[2]d; "+
+		"a peer with %[1]s 0 does not listen there: start from DefaultConfig(), or set %[1]s", e.field, e.defaultPort)
+}
 
 // randomPortPatience delays the warning, because a node with a random port may well join a peer that has the default one.
 const randomPortPatience = 3 * time.Second
 
-// awaitPeers calls wait, which looks for the cluster. If this node has a random port and expects a peer at the default
-// one, a long wait logs errRandomPort, and a wait that finds no cluster returns it too.
+// randomPortHint returns nil unless this node gossips on a random port, and expects a peer at the default one.
+func randomPortHint(c *nodeconfig.Config) *randomPortError {
+	port, hint := c.GossipPort, &randomPortError{"GossipPort", nodeconfig.DefaultGossipPort}
+	if c.SinglePort {
+		port, hint = c.CopyCatPort, &randomPortError{"CopyCatPort", nodeconfig.DefaultPort}
+	}
+	hasDefaultPort := func(peer string) bool { return strings.HasSuffix(peer, ":"+strconv.Itoa(hint.defaultPort)) }
+	if port != 0 || !slices.ContainsFunc(c.PeersToContact, hasDefaultPort) {
+		return nil
+	}
+	return hint
+}
+
+// awaitPeers calls wait, which looks for the cluster. If there is a randomPortHint, a long wait logs it, and a wait that
+// finds no cluster returns it too.
 func (n *Node) awaitPeers(wait func() error) error {
-	if n.config.SinglePort || n.config.GossipPort != 0 || !slices.ContainsFunc(n.config.PeersToContact, hasDefaultPort) {
+	hint := randomPortHint(n.config)
+	if hint == nil {
 		return wait()
 	}
 	warning := time.AfterFunc(randomPortPatience, func() {
-		n.log.Warn("no cluster yet", "peers", n.config.PeersToContact, "hint", errRandomPort)
+		n.log.Warn("no cluster yet", "peers", n.config.PeersToContact, "hint", hint)
 	})
 	defer warning.Stop()
 	err := wait()
-	if errors.Is(err, gossip.ErrNoCluster) || err != nil && n.ctx.Err() != nil {
-		return fmt.Errorf("%w (%w)", err, errRandomPort)
+	if interrupted := err != nil && n.ctx.Err() != nil; interrupted || errors.Is(err, gossip.ErrNoCluster) {
+		return fmt.Errorf("%w (%w)", err, hint)
 	}
 	return err
 }
 
-func hasDefaultPort(peer string) bool {
-	return strings.HasSuffix(peer, ":"+strconv.Itoa(nodeconfig.DefaultGossipPort))
-}
-
 // interruptedStart returns the error of a start whose context has ended. It keeps the hint that the start's own error has.
 func interruptedStart(ctxErr, startErr error) error {
-	if errors.Is(startErr, errRandomPort) {
-		return fmt.Errorf("%w (%w)", ctxErr, errRandomPort)
+	if hint, ok := errors.AsType[*randomPortError](startErr); ok {
+		return fmt.Errorf("%w (%w)", ctxErr, hint)
 	}
 	return ctxErr
 }

@@ -53,7 +53,8 @@ func TestRandomPortIsNamedWhilePeersAreMissing(t *testing.T) {
 					}
 					return c.result
 				})
-				if !errors.Is(err, c.result) || errors.Is(err, errRandomPort) != c.returned {
+				_, returned := errors.AsType[*randomPortError](interruptedStart(context.Canceled, err))
+				if !errors.Is(err, c.result) || returned != c.returned {
 					t.Errorf("the error is %v", err)
 				}
 				time.Sleep(time.Minute) // a finished wait logs nothing later
@@ -62,5 +63,15 @@ func TestRandomPortIsNamedWhilePeersAreMissing(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestRandomSinglePortIsNamed(t *testing.T) {
+	for port, want := range map[int]bool{0: true, nodeconfig.DefaultPort: false} {
+		config := &nodeconfig.Config{SinglePort: true, CopyCatPort: port, PeersToContact: []string{"10.1.0.1"}}
+		hint := randomPortHint(config.WithDefaults())
+		if named := hint != nil && strings.Contains(hint.Error(), "CopyCatPort is 0"); named != want {
+			t.Errorf("with port %d, the hint is %v", port, hint)
+		}
 	}
 }
