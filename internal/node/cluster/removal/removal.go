@@ -24,7 +24,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
-	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/transport"
@@ -224,7 +223,7 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 			i.Removed = slices.Concat([]string{gone.String()}, i.Removed[:min(len(i.Removed), maxRemoved-1)])
 		})
 	}
-	if err = s.Dir.Save(); errors.Is(err, vfs.ErrNoSpace) {
+	if err = s.Dir.Save(); errors.Is(err, datadir.ErrNoSpace) {
 		a.Unstored, err = true, nil
 	}
 	return a, err
