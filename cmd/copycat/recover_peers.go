@@ -75,6 +75,11 @@ func (q *question) checkPeers(p *recoveryPlan) error {
 		}
 		what := "node " + peer.NodeID + " runs and has replicas"
 		switch peer.State {
+		case operator.PeerHidden:
+			if p.witness != nil { // it reaches its peers as this command cannot
+				continue
+			}
+			what = fmt.Sprintf("a node may run: %v; if you have confirmed that all nodes are stopped, use -ask none", peer.Cause)
 		case operator.PeerUnidentified:
 			what = "a process answers but was not identified; if the cluster has a key, pass it with -cluster-key-file"
 		case operator.PeerUnreachable:
