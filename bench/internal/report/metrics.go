@@ -66,6 +66,7 @@ var cycleMetrics = []Metric{
 	{"distant_disk_peak_bytes", "peak disk, distant site", func(r *Result) float64 { return float64(r.Cycle.DistantDisk) }, gigabytes, -1},
 	{"largest_disk_peak_bytes", "peak disk, any site", func(r *Result) float64 { return float64(r.Cycle.LargestDisk) }, gigabytes, -1},
 	{"replayed_bytes", "restart: log to replay", func(r *Result) float64 { return float64(r.Cycle.Replayed) }, gigabytes, 0},
+	{"replay_seconds", "restart: log replayed after", func(r *Result) float64 { return r.Cycle.Replay * 1e6 }, span, -1},
 	{"restart_seconds", "restart: current after", func(r *Result) float64 { return r.Cycle.Restart * 1e6 }, span, -1},
 	{"restart_cpu_seconds", "restart: CPU time", func(r *Result) float64 { return r.Cycle.RestartCPU * 1e6 }, span, -1},
 }

@@ -99,7 +99,9 @@ type Cycle struct {
 	LargestDisk int64 `json:"largest_disk_peak_bytes"` // of any node
 	// Replayed is the distant site's log after its snapshot, when its process was killed.
 	Replayed int64 `json:"replayed_bytes"`
-	// Restart runs from the start of the next process until that is current. RestartCPU is its CPU time by then.
+	// Replay runs from the start of the next process until that has applied this log, and Restart until it is current.
+	// RestartCPU is its CPU time by then.
+	Replay     float64 `json:"replay_seconds"`
 	Restart    float64 `json:"restart_seconds"`
 	RestartCPU float64 `json:"restart_cpu_seconds"`
 }

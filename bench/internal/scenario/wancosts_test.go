@@ -96,7 +96,7 @@ func TestWANLargeState(t *testing.T) {
 		t.Errorf("%.3f WAN bytes per byte, want %.3f and the headers", perByte, least)
 	}
 	hasLongLog := c.Replayed > c.Written/2 && c.DistantDisk > c.Replayed && c.LargestDisk >= c.DistantDisk
-	if !hasLongLog || c.Restart <= 0 || c.RestartCPU <= 0 || !strings.Contains(out, "restart: current after") {
+	if !hasLongLog || c.Replay <= 0 || c.Restart < c.Replay || c.RestartCPU <= 0 || !strings.Contains(out, "restart: current after") {
 		t.Errorf("%+v", c)
 	}
 }

@@ -24,7 +24,7 @@ func (r *wanRun) overwriteLarge(ctx context.Context, writer *process) error {
 	if err != nil {
 		return err
 	}
-	took, cpu, err := r.recoverFromKill(ctx, c.distant, writer)
+	took, err := r.recoverFromKill(ctx, c.distant, slices.Index(r.nodes.nodes, writer))
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (r *wanRun) overwriteLarge(ctx context.Context, writer *process) error {
 		Traffic: report.Traffic{Bytes: c.crossed, PerByte: float64(c.crossed) / float64(c.delivered) / float64(payload)},
 		Cycle: report.Cycle{
 			Written: int64(c.changes) * payload, DistantDisk: disks[c.distant], LargestDisk: slices.Max(disks),
-			Replayed: int64(c.log) * payload, Restart: took.Seconds(), RestartCPU: cpu.Seconds(),
+			Replayed: int64(c.log) * payload, Replay: took.replayed.Seconds(), Restart: took.current.Seconds(), RestartCPU: took.cpu.Seconds(),
 		},
 	}
 	r.result.Kind = report.KindLarge
@@ -99,37 +99,51 @@ func (r *wanRun) read() (now reading, err error) {
 	return now, err
 }
 
-// recoverFromKill kills a node, and measures its next process until that has what the writer had a second earlier.
-// An orderly stop could take a snapshot, and leave no log to replay.
-func (r *wanRun) recoverFromKill(ctx context.Context, node int, writer *process) (took, cpu time.Duration, _ error) {
+// recovery is how long a killed node's next process takes, from its start.
+type recovery struct {
+	replayed time.Duration // until it has what the killed process had
+	current  time.Duration // until it has what the writer had a second earlier
+	cpu      time.Duration // until it is current
+}
+
+// recoverFromKill kills a node, and starts it again. An orderly stop could take a snapshot, and leave no log to replay.
+func (r *wanRun) recoverFromKill(ctx context.Context, node, writer int) (took recovery, _ error) {
 	c := r.nodes
+	before, err := r.read()
+	if err != nil {
+		return took, err
+	}
 	if err := c.nodes[node].child.Kill(); err != nil {
-		return 0, 0, fmt.Errorf("kill %s: %w", c.nodes[node].name, err)
+		return took, fmt.Errorf("kill %s: %w", c.nodes[node].name, err)
 	}
 	_ = c.nodes[node].child.Wait() // it reports the signal
 	began := time.Now()
 	if err := c.startAgain(ctx, node, 0); err != nil {
-		return 0, 0, err
+		return took, err
 	}
-	_, _ = fmt.Fprintf(r.stderr, "%s has subscribed again after %.1f s\n", c.nodes[node].name, time.Since(began).Seconds())
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	for {
 		now, err := r.read()
 		if err != nil {
-			return 0, 0, err
+			return took, err
 		}
-		if now.nodes[node].Applied+uint64(r.plan.Rate) >= now.nodes[slices.Index(c.nodes, writer)].Applied {
+		applied := now.nodes[node].Applied
+		if took.replayed == 0 && applied >= before.nodes[node].Applied {
+			took.replayed = time.Since(began)
+		}
+		if took.replayed > 0 && applied+uint64(r.plan.Rate) >= now.nodes[writer].Applied {
 			break
 		}
 		if err := cli.Pause(ctx, look.Seconds()); err != nil {
-			return 0, 0, fmt.Errorf("%w: %s has not caught up after its restart: %w", errFellBehind, c.nodes[node].name, err)
+			return took, fmt.Errorf("%w: %s has not caught up after its restart: %w", errFellBehind, c.nodes[node].name, err)
 		}
 	}
-	took = time.Since(began)
+	took.current = time.Since(began)
 	a, err := c.nodes[node].ask(&remote.Request{Do: remote.DoCPUTime})
 	if err != nil {
-		return 0, 0, err
+		return took, err
 	}
-	return took, a.CPUTime, nil
+	took.cpu = a.CPUTime
+	return took, nil
 }
