@@ -61,7 +61,7 @@ func wanLarge() []preset {
 		return p
 	}
 	gigabyte := row("a state of 1 GB", "state-1gb")
-	gigabyte.releaseFlags = []string{"-ops", "160"} // up to 0.12, each snapshot must cross before the next is due
+	gigabyte.releaseFlags = []string{"-ops", "128"} // up to 0.12, each snapshot must cross before the next is due
 	return []preset{row("a state of 300 MB", "state-300mb"), gigabyte}
 }
 

@@ -27,13 +27,7 @@ func (m machine) Apply(_ uint64, changes [][]byte) []any {
 	return nil
 }
 
-func (m machine) Capture() (func(io.Writer) error, error) {
-	state := m.consumer.Snapshot()
-	return func(w io.Writer) error {
-		_, err := w.Write(state)
-		return err
-	}, nil
-}
+func (m machine) Capture() (func(io.Writer) error, error) { return m.consumer.Capture(), nil }
 
 func (m machine) Restore(r io.Reader) error { return m.consumer.RestoreFrom(r) }
 

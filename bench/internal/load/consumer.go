@@ -217,19 +217,37 @@ func (c *Consumer) Failed(payload []byte, err error) {
 // Snapshot serializes the state, for systems that ask for it. Before anything
 // was applied it is small: what a structure begins with may be bounded.
 func (c *Consumer) Snapshot() []byte {
-	var head []byte
-	size := int64(8 * len(c.last))
+	head, size := c.snapshotHead()
+	b := append(make([]byte, 0, size), head...)
+	for len(b) < cap(b) {
+		b = append(b, c.load.template[:min(len(c.load.template), cap(b)-len(b))]...)
+	}
+	return b
+}
+
+// Capture is Snapshot for systems that take a stream. It never holds the state in memory, and the function that it
+// returns may run beside Applied.
+func (c *Consumer) Capture() func(io.Writer) error {
+	head, size := c.snapshotHead()
+	return func(w io.Writer) error {
+		_, err := w.Write(head)
+		for rest := size - int64(len(head)); rest > 0 && err == nil; rest -= int64(len(c.load.template)) {
+			_, err = w.Write(c.load.template[:min(int64(len(c.load.template)), rest)])
+		}
+		return err
+	}
+}
+
+// snapshotHead returns the bytes with which a snapshot begins, and its whole size.
+func (c *Consumer) snapshotHead() (head []byte, size int64) {
+	size = int64(8 * len(c.last))
 	for n := range c.last {
 		last := c.last[n].Load()
 		if head = binary.LittleEndian.AppendUint64(head, last); last > 0 {
 			size = max(size, c.load.plan.State)
 		}
 	}
-	b := append(make([]byte, 0, size), head...)
-	for len(b) < cap(b) {
-		b = append(b, c.load.template[:min(len(c.load.template), cap(b)-len(b))]...)
-	}
-	return b
+	return head, size
 }
 
 // Restore replaces the state by a snapshot. What the snapshot holds of this

@@ -104,6 +104,24 @@ func runLoad(t *testing.T, l *Load, alter func(int, []byte) [][]byte) Outcome {
 	return l.Outcome()
 }
 
+func TestCaptureWritesTheSnapshotOfItsMoment(t *testing.T) {
+	t.Parallel()
+	for _, state := range []int64{0, 100, 2*templateBytes + 5} {
+		p := testPlan()
+		p.State = state
+		c, change := New(p).Consumer(1, 0), make([]byte, p.Payload)
+		binary.LittleEndian.PutUint64(change, 1)
+		c.Applied(change)
+		want, write := c.Snapshot(), c.Capture()
+		binary.LittleEndian.PutUint64(change, 2)
+		c.Applied(change)
+		var got strings.Builder
+		if err := write(&got); err != nil || got.String() != string(want) {
+			t.Errorf("a state of %d bytes: wrote %d, want the snapshot's %d: %v", state, got.Len(), len(want), err)
+		}
+	}
+}
+
 func TestCutShortEndsALoadWithoutErrors(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -31,6 +31,7 @@ type wanCase struct {
 
 	cost        cost
 	state       int64   // bytes of a large state
+	machine     bool    // CopyCat runs a state machine, whose snapshots are streamed, in place of channels
 	subscribers int     // in each data center; 0: one on each node
 	ops         float64 // proposals in a second at each proposer, unless -ops says; 0: as many as the window takes
 	importRate  float64 // changes of importPayload in a second; 0: as many as the window takes
@@ -110,7 +111,7 @@ func wanCases() []wanCase {
 		{name: "overwrite", cost: overwrites, rtt: matrix, perCenter: 1, payload: 64 << 10, outstanding: 256, seconds: 56, warmup: 4},
 		{name: "subscribers", cost: overwrites, rtt: matrix, perCenter: 1, payload: 64 << 10, outstanding: 256, seconds: 56, warmup: 4, subscribers: 4},
 		{name: "state-300mb", cost: largeState, state: 300e6, rtt: matrix, perCenter: 1, payload: largePayload, outstanding: largeWindow, ops: 400, seconds: compare.LargeTimeLimit},
-		{name: "state-1gb", cost: largeState, state: 1e9, rtt: matrix, perCenter: 1, payload: largePayload, outstanding: largeWindow, ops: 320, seconds: compare.LargeTimeLimit},
+		{name: "state-1gb", cost: largeState, state: 1e9, machine: true, rtt: matrix, perCenter: 1, payload: largePayload, outstanding: largeWindow, ops: 320, seconds: compare.LargeTimeLimit},
 		{name: "idle", cost: idleTraffic, rtt: matrix, perCenter: 1, payload: wanDefaultPayload, outstanding: 1, seconds: 60, warmup: compare.IdleWarmup},
 		{name: "far-leader", cost: farLeader, rtt: lopsided, perCenter: 1, payload: wanDefaultPayload, outstanding: 100, ops: 20, seconds: 5, warmup: 30},
 		{name: "restarts", cost: restarts, rtt: matrix, perCenter: 1, payload: wanDefaultPayload, outstanding: 3000, ops: 100, seconds: 8, warmup: 1},
@@ -122,6 +123,7 @@ func wanCases() []wanCase {
 // fit gives a case as many nodes as a system runs it with. The program at a path counts as a peer, unless a
 // case has more subscribers or callers without a vote, for which CopyCat needs more nodes.
 func (c *wanCase) fit(s *system) {
+	c.machine = c.machine && compare.IsCopyCat(s.name)
 	switch {
 	case c.subscribers > 0 && compare.IsCopyCat(s.name):
 		c.perCenter, c.subscribers = c.subscribers, 0

@@ -94,6 +94,9 @@ func (r *wanRun) windows() int {
 
 // nodeFlags are those that the case adds to the system's own.
 func (c *wanCase) nodeFlags() []string {
+	if c.machine {
+		return []string{"-api", "machine"}
+	}
 	if c.readDelay > 0 {
 		return []string{"-read-delay", c.readDelay.String()}
 	}

@@ -36,16 +36,16 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	return m.results[:len(logs)]
 }
 
-func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return state(m.consumer.Snapshot()), nil }
+func (m *machine) Snapshot() (raft.FSMSnapshot, error) { return state(m.consumer.Capture()), nil }
 
 func (m *machine) Restore(from io.ReadCloser) error {
 	return errors.Join(m.consumer.RestoreFrom(from), from.Close())
 }
 
-type state []byte
+type state func(io.Writer) error
 
 func (s state) Persist(sink raft.SnapshotSink) error {
-	if _, err := sink.Write(s); err != nil {
+	if err := s(sink); err != nil {
 		_ = sink.Cancel() // the first error tells more
 		return err
 	}
