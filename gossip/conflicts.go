@@ -27,6 +27,9 @@ const (
 	ForeignContact
 	// OtherKey: the process at the address of a given or lost peer has another key, or only one side has a key.
 	OtherKey
+	// SameAddress: the member that a given peer leads to advertises this node's own address, as two pods of
+	// overlapping networks do. Each of the two refuses the other.
+	SameAddress
 )
 
 // Conflict is a current conflict with the process at a gossip address.

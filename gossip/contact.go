@@ -270,6 +270,9 @@ func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPor
 		}
 		return id.Cluster{}, err
 	}
+	if found.at == g.address() {
+		g.conflicts.note(SameAddress, where, fmt.Errorf("node %s answers at %s, and advertises this node's own address %s", found.node, where, found.at))
+	}
 	g.contacts.doubt(from.address.String(), false)
 	entrance, err := g.entrance(ctx, found, address)
 	if err != nil {

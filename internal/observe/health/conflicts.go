@@ -18,6 +18,8 @@ const (
 	displacedRemedy = "stop the process that runs on the copy; this one is admitted when the other one is gone"
 	clusterRemedy   = "correct PeersToContact on the node that makes contact; if a node founded a new cluster by mistake, restart it with an empty data directory and peers"
 	wrongNodeRemedy = "give each node its own Hostname and ports; if a data directory was lost, run copycat remove-node for its former node ID"
+
+	sameAddressRemedy = `give each node a Hostname of its own that all others reach; for overlapping networks, see "Networks", docs/operations/networks.md`
 )
 
 // misdialGrace is how long peers may dial a reused address before gossip has told them the new one.
@@ -51,6 +53,8 @@ func gossipCondition(c gossip.Conflict) Condition {
 		out.Severity, out.Remedy = condition.Critical, displacedRemedy
 	case gossip.ForeignPeer, gossip.ForeignContact:
 		out.Kind, out.Remedy = condition.WrongCluster, clusterRemedy
+	case gossip.SameAddress:
+		out.Kind, out.Cause, out.Remedy = condition.WrongNode, fmt.Errorf("%w: %w", fault.ErrUnreachable, c.Err), sameAddressRemedy
 	}
 	return out
 }

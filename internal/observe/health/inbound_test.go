@@ -57,6 +57,9 @@ func TestAdviceOfAnUnreachableNode(t *testing.T) {
 		"no consequence":    {Facts{Nodes: nodes, UndialedBy: peer}, "warning address_unreachable", "critical"},
 		"a node that left":  {Facts{Nodes: leaving, NoCatalog: true, UndialedBy: peer}, "no_catalog", condition.AddressUnreachable},
 		"a balancer of TCP": {Facts{UDPFaults: []gossip.UDPFault{{Node: peer}}}, "SinglePort", "critical"},
+		"one address twice": {Facts{
+			NoCatalog: true, GossipConflicts: []gossip.Conflict{{Kind: gossip.SameAddress, Err: errors.New("the same")}},
+		}, "warning wrong_node", "restore a backup"},
 		"a silent voter": {Facts{
 			Expected: []gossip.Node{{ID: peer, Transport: "10.244.0.12:11983"}},
 			Groups:   []*raftgroup.GroupStatus{{Voters: map[id.Replica]id.Node{1: peer}}},

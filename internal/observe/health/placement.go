@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
@@ -101,7 +102,8 @@ func (f *Facts) catalogConditions() []Condition {
 		Cause:  fmt.Errorf("%w: no live node has a replica of it", catalog.ErrCatalogUnavailable),
 		Remedy: "start or reconnect the catalog's voters; if all their disks are lost, restore a backup or start a new cluster",
 	}
-	if f.Unlisted > 0 || !f.UndialedBy.IsZero() { // an incomplete directory is no evidence of a loss
+	refusesPeer := slices.ContainsFunc(f.GossipConflicts, func(c gossip.Conflict) bool { return c.Kind == gossip.SameAddress })
+	if f.Unlisted > 0 || !f.UndialedBy.IsZero() || refusesPeer { // an incomplete directory is no evidence of a loss
 		c.Cause = fmt.Errorf("%w: this node has not learned which of the other nodes hold it", catalog.ErrCatalogUnavailable)
 		c.Remedy = fmt.Sprintf("check that the other nodes run, that they reach this node's gossip at %s, and that this node reaches each at its Hostname", f.self().Address)
 	}

@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -57,6 +58,23 @@ func TestNodeThatCannotBeDialedNamesItsAddress(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Two pods of overlapping networks can have one address. The second then knows no node at all.
+func TestNodeWithItsPeersAddressSaysSo(t *testing.T) {
+	t.Parallel()
+	const shared = "198.51.100.11"
+	overlapping := func(i int, cfg *copycat.Config) { cfg.Hostname, cfg.BindAddress = shared, virtual.Host(i) }
+	virtual.Run(t, virtual.Options{Nodes: 1, Configure: overlapping}, func(t *testing.T, c *virtual.Cluster) {
+		second := c.Add(overlapping)
+		c.Config(second).PeersToContact = []string{virtual.Host(0)}
+		noErrors(t, c.Start(second))
+		time.Sleep(3 * time.Minute)
+		found := fmt.Sprintf("%+v", c.Node(second).Status().Conditions)
+		if !strings.Contains(found, "advertises this node's own address "+shared) || strings.Contains(found, "restore") {
+			t.Errorf("got %s, want the address, and no restore", found)
+		}
+	})
 }
 
 func TestLostCatalogStillAdvisesARestore(t *testing.T) {
