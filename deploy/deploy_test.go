@@ -55,10 +55,20 @@ func TestComposeKeepsItsVolumes(t *testing.T) {
 	}
 }
 
-// TestFilesFormClusters runs each script in testdata. Linux namespaces stand in for machines and containers,
-// so the commands keep their paths, host names and ports.
 func TestFilesFormClusters(t *testing.T) {
 	long.Only(t)
+	runScripts(t, "systemd", "compose", "kubernetes", "kubernetes-restore")
+}
+
+// TestIngressJoinsSites needs the tools that .ci/ingress installs.
+func TestIngressJoinsSites(t *testing.T) {
+	long.Only(t)
+	runScripts(t, "ingress")
+}
+
+// runScripts runs scripts in testdata. Linux namespaces stand in for machines and containers,
+// so the commands keep their paths, host names and ports.
+func runScripts(t *testing.T, names ...string) {
 	isolated := func(ctx context.Context, script string) *exec.Cmd {
 		return exec.CommandContext(ctx, "unshare", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "bash", "-c", script)
 	}
@@ -73,7 +83,7 @@ func TestFilesFormClusters(t *testing.T) {
 	scripts, err := template.New("").Funcs(template.FuncMap{"field": field, "compose": compose, "pod": pod}).ParseGlob("testdata/*.sh")
 	must(t, err)
 	bin := buildImage(t)
-	for _, name := range []string{"systemd", "compose", "kubernetes", "kubernetes-restore"} {
+	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if _, err := exec.LookPath("docker-compose"); name == "compose" && err != nil && os.Getenv("CI") == "" {

@@ -20,7 +20,7 @@ jobs:
           - steps: race_virtual
           - steps: race_real
           - steps: lint lint_rest platforms
-          - steps: s3 alerts dashboard browser deploy manual
+          - steps: s3 alerts dashboard browser deploy ingress manual
           - steps: hashiraft hashicorp
           - steps: bench ssh table peers
     runs-on: ubuntu-24.04
