@@ -21,8 +21,7 @@ var shownCall = regexp.MustCompile(`(?m)(?:^|\| )shown (\S+)`)
 // sampleFolders hold the output of real commands. TestCommandsWork checks the first, and .ci/s3 the second.
 var sampleFolders = []string{"internal/testing/houserules/testdata/golden/manual", "cmd/copycat/testdata/golden/manual"}
 
-// TestPagesShowGoldenOutput checks that each marked block equals its golden file, and that each such file is shown
-// or linked.
+// TestPagesShowGoldenOutput checks that each marked block equals its golden file, and that each such file is shown.
 func TestPagesShowGoldenOutput(t *testing.T) {
 	t.Parallel()
 	files, shown := map[string]string{}, map[string]bool{}
@@ -36,9 +35,6 @@ func TestPagesShowGoldenOutput(t *testing.T) {
 		}
 	}
 	for page, text := range manual(t) {
-		for name, file := range files {
-			shown[name] = shown[name] || strings.Contains(text, "/"+file+")")
-		}
 		for _, match := range shownOutput.FindAllStringSubmatch(text, -1) {
 			name, block := match[1], match[2]
 			shown[name] = true
