@@ -81,7 +81,7 @@ var (
 	notInAnchor  = regexp.MustCompile(`[^\pL\pN _-]`)
 	quotedSource = regexp.MustCompile("`([a-z0-9_/]+/[a-z0-9_]+\\.go)`")
 	mappedFolder = regexp.MustCompile(`(?m)^[├└]─ (\w+)/`)
-	pageInSource = regexp.MustCompile(`\b(?:docs|bench/results)/[a-z/-]+\.md\b`)
+	pageInSource = regexp.MustCompile(`\b(?:docs|changelog|bench/results)/[a-z/-]+\.md\b`)
 )
 
 // hasAnchor reports whether a page has a heading with this anchor, by GitHub's rules.

@@ -8,9 +8,9 @@ done
 {{/* The program is built into this directory instead of the clone. */}}
 GOFLAGS="${GOFLAGS-} -o=$PWD/distmap" in_clone {{doc $page "go build"}}
 {{doc $page "-node a"}}
+first=$!
 {{doc $page "-node b"}}
 {{doc $page "-node c"}}
-last=$!
 for port in 8001 8002 8003; do await curl -fsS localhost:$port/keys; done
 {{doc $page "curl -X PUT"}} --fail
 has() { test "$({{doc $page "consistent=true"}})" = "$1"; }
@@ -19,9 +19,6 @@ curl -fsS localhost:8002/admin/ >/dev/null
 
 three_voters() { test "$(copycat status distmap-b | grep -c ' 3/3 ')" = 2; }
 await three_voters
-kill -9 $last
-await curl -fsS -X PUT -d purr localhost:8002/keys/cat
-test "$(curl -fsS 'localhost:8001/keys/cat?consistent=true')" = purr
 
 {{/* The README goes on in the same shell, while the hashmap's processes still hold their ports. */}}
 (export GOBIN=$PWD/bin && cd "$ROOT" && {{doc $page "go install"}})
@@ -31,3 +28,8 @@ PATH=$PWD/bin:$PATH
 {{doc $page "copycat create"}}
 {{doc $page "copycat put"}}
 test "$({{doc $page "copycat get"}})" = blue
+
+{{/* The first node has founded the cluster and created the map, so it is the hardest one to lose. */}}
+kill -9 $first
+await curl -fsS -X PUT -d purr localhost:8002/keys/cat
+await has purr
