@@ -58,7 +58,8 @@ func checkLog(logs raft.LogStore, snapshot uint64) error {
 }
 
 // ImportSnapshot creates a structure from what an FSM has persisted, of any size. It needs the Index, Term
-// and Size of meta. Later logs continue after that index, in the next term.
+// and Size of meta. Later logs continue after that index, in the next term. Unlike [Import], it cannot check that the
+// old cluster has no log after the snapshot.
 //
 // The structure appears with the whole state or not at all. If it exists, perhaps because a node has opened
 // it without [RequireImport], the error is copycat.ErrExists. See copycat.CreateFromSnapshot for the rest.
