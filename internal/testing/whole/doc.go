@@ -1,6 +1,6 @@
 // Package whole is the random test of the whole product. It runs real nodes in virtual time, on package virtual.
 //
-// A seed picks a cluster, some workloads, some features and some faults (plan_test.go). Every process runs all the
+// A seed picks a cluster, some workloads, some features, two ports or one, and some faults (plan_test.go). Every process runs all the
 // workloads, while the faults strike and an operator uses the features. Then the test checks (run_test.go):
 //
 //   - safety: each workload's invariants at every call, and its history with package history or porcupine;

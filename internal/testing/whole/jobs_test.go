@@ -2,7 +2,6 @@ package whole
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/copycat-replication/copycat"
@@ -16,7 +15,7 @@ func runJob(ctx context.Context, c *client, _ int) {
 		c.configure(i, cfg)
 		cfg.NonVoting, cfg.BootstrapExpect = true, 0
 		for server := range c.voters {
-			cfg.PeersToContact = append(cfg.PeersToContact, fmt.Sprint(virtual.Host(server), ":", cfg.GossipPort))
+			cfg.PeersToContact = append(cfg.PeersToContact, c.c.Process(server).Node.Status().GossipAddress)
 		}
 	})
 	c.jobs.add(i)

@@ -217,6 +217,8 @@ func (w *world) nodeChanges() []virtual.Fault {
 		{Name: "rolling-restart", Inject: func(ctx context.Context, c *virtual.Cluster, s virtual.Strike) {
 			if w.healthy() {
 				c.Stop(s.Node)
+				r := w.rand("ports after " + c.Process(s.Node).Name)
+				c.Reconfigure(s.Node, func(cfg *copycat.Config) { w.ports.configure(r, s.Node, cfg) })
 				virtual.Sleep(ctx, 3*second)
 				c.Restart(s.Node)
 			}

@@ -76,6 +76,7 @@ type plan struct {
 	regions int // data centers, if the structures list some of them for their voters; otherwise 0
 	length  time.Duration
 	gap     time.Duration // between two faults of one kind
+	ports   ports
 	on      map[string]bool
 }
 
@@ -90,6 +91,7 @@ func newPlan(seed uint64) *plan {
 	p.mode = virtual.Pick(p.rand("mode"), storm, storm, storm, storm, oneByOne, resets, maintenance, maintenance)
 	p.voters = virtual.Pick(p.rand("voters"), 3, 3, 4, 5)
 	p.gap = virtual.Pick(p.rand("gap"), 15*second, 30*second, 50*second)
+	p.ports = drawPorts(p.rand("ports"))
 	var names []string
 	for _, w := range workloads {
 		names = append(names, w.name)
@@ -162,7 +164,7 @@ func (p *plan) nonVoters() int {
 }
 
 func (p *plan) String() string {
-	return fmt.Sprintf("seed %d: %s on %d nodes, %v", p.seed, p.mode, p.nodes(), slices.Sorted(maps.Keys(p.on)))
+	return fmt.Sprintf("seed %d: %s on %d nodes, %s, %v", p.seed, p.mode, p.nodes(), cmp.Or(p.ports, "two ports"), slices.Sorted(maps.Keys(p.on)))
 }
 
 const dataCenters = 3
@@ -185,6 +187,7 @@ func (p *plan) configure(node int, cfg *copycat.Config) {
 	cfg.NodeName, cfg.DataCenter = fmt.Sprint("n", node), p.dataCenter(node)
 	cfg.NonVoting = node >= p.voters && node < p.nodes()
 	cfg.ReplaceAfter = p.replaceAfter()
+	p.ports.configure(p.rand(fmt.Sprint("ports of ", node)), node, cfg)
 	cfg.SnapshotEntries = virtual.Pick[uint64](p.rand("snapshots"), fewestSnapshotEntries, 40, 200, 0)
 	if p.on["bulk"] || p.on["flood"] { // with a lower count, no snapshot is optional, and a flood takes hundreds
 		cfg.SnapshotEntries = 0

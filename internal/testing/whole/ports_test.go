@@ -1,0 +1,34 @@
+package whole
+
+import (
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/virtual"
+)
+
+// ports says how the nodes of a cluster are reached.
+type ports string
+
+const (
+	twoPorts    ports = ""
+	singlePorts ports = "single-port"
+	namedPorts  ports = "named" // single ports, and each Hostname is a name
+	// mixedPorts has each node draw one of the other three, and again at each rolling restart.
+	mixedPorts ports = "mixed-ports"
+)
+
+func drawPorts(r *rand.Rand) ports {
+	return virtual.Pick(r, twoPorts, twoPorts, twoPorts, singlePorts, namedPorts, mixedPorts)
+}
+
+func (p ports) configure(r *rand.Rand, node int, cfg *copycat.Config) {
+	if p == mixedPorts {
+		p = virtual.Pick(r, twoPorts, singlePorts, namedPorts)
+	}
+	cfg.SinglePort, cfg.Hostname = p != twoPorts, virtual.Host(node)
+	if p == namedPorts {
+		cfg.Hostname = fmt.Sprintf("n%d.cluster.test", node)
+	}
+}
