@@ -136,6 +136,9 @@ func (s *settings) startAt(place *remote.Place) (copycat.CopyCat, error) {
 	}
 	if place.Self > 0 {
 		cfg.PeersToContact = []string{place.Nodes[0].Side.Address}
+		if s.singlePort {
+			cfg.PeersToContact = []string{place.Nodes[0].Main.Address}
+		}
 	}
 	if place.Credentials != nil {
 		cfg.ClusterKey = place.Credentials.ClusterKey
