@@ -50,6 +50,8 @@ type Node struct {
 	NonVoting bool
 	// Credentials are the key and certificate files of its next processes, from release 0.11 on.
 	Credentials credentialFiles
+	// SinglePort is Config.SinglePort of its next processes, after release 0.12.
+	SinglePort bool
 	// JoinTimeout is Config.JoinTimeout of its next processes. Default one minute.
 	JoinTimeout time.Duration
 	ID          string // NodeID of the last process that started
@@ -223,9 +225,12 @@ func (n *Node) TryStart() error {
 	n.process = p
 	q := startRequest{
 		Hostname: n.front.ip, BindAddress: n.back.ip, CopyCatPort: int(n.front.copycat), GossipPort: int(n.front.gossip),
-		DataDir: n.Dir, DataCenter: n.DataCenter, NonVoting: n.NonVoting, Credentials: n.Credentials,
+		DataDir: n.Dir, DataCenter: n.DataCenter, NonVoting: n.NonVoting, Credentials: n.Credentials, SinglePort: n.SinglePort,
 		JoinTimeout: cmp.Or(n.JoinTimeout, time.Minute).String(), SnapshotEntries: r.opt.SnapshotEntries,
 		ReplaceAfter: r.opt.ReplaceAfter, History: r.historyFile(n.Number, p.number), Stalls: r.stallsFile(n.Number, p.number), Node: n.Number, Process: p.number,
+	}
+	if n.SinglePort {
+		q.CopyCatPort = q.GossipPort // the one front that forwards UDP too
 	}
 	if n.Number != 1 || n.lives > 1 { // the first one starts the cluster
 		for _, o := range r.Nodes {

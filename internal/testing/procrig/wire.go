@@ -32,6 +32,7 @@ type startRequest struct {
 	DataCenter      string
 	NonVoting       bool            `json:",omitempty"` // releases before 0.7 lack it
 	Credentials     credentialFiles `json:",omitzero"`  // releases before 0.11 lack it
+	SinglePort      bool            `json:",omitempty"` // releases up to 0.12 lack it
 	JoinTimeout     string
 	ReplaceAfter    string // empty: the default
 	SnapshotEntries uint64
