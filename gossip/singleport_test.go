@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/copycat-replication/copycat/internal/sys/oneport"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // pings reports whether packets pass in both directions.
@@ -65,6 +66,7 @@ func TestNamedNodesBehindOneIngress(t *testing.T) {
 }
 
 func TestFoundingAsksEveryAddressOfAService(t *testing.T) {
+	long.Medium(t)
 	for _, useTLS := range []bool{false, true} {
 		for name, silent := range map[string][]string{"all answer": nil, "two are down": {podIP(4), podIP(5)}} {
 			t.Run(fmt.Sprint(name, ", TLS ", useTLS), func(t *testing.T) {
@@ -80,6 +82,7 @@ func TestFoundingAsksEveryAddressOfAService(t *testing.T) {
 }
 
 func TestFoundingBehindAnIngressWithTwoAddresses(t *testing.T) {
+	long.Medium(t)
 	withPods(t, true, func(p *pods) {
 		p.ingress(0, ingressIP, ingressIP2)
 		if !p.founding(podSeed(1), podSeed(2), podSeed(3)) {
@@ -89,6 +92,7 @@ func TestFoundingBehindAnIngressWithTwoAddresses(t *testing.T) {
 }
 
 func TestDefaultBackendDoesNotAnswerForASilentSeed(t *testing.T) {
+	long.Medium(t)
 	withPods(t, true, func(p *pods) {
 		p.ingress(1, ingressIP)
 		if p.founding(podSeed(1), podSeed(2), podSeed(3), podSeed(4)) {
@@ -99,6 +103,7 @@ func TestDefaultBackendDoesNotAnswerForASilentSeed(t *testing.T) {
 
 // The member has restarted, so it knows the wiped nodes only from what it remembers. They do not list it.
 func TestRestartedMemberCallsWipedNamedNodes(t *testing.T) {
+	long.Medium(t)
 	withPods(t, false, func(p *pods) {
 		c := p.config(4)
 		c.Cluster, c.Remembered = podCluster, []string{oneport.NamedPrefix + podSeed(1), oneport.NamedPrefix + podSeed(2), oneport.NamedPrefix + podSeed(3)}
@@ -116,6 +121,7 @@ func TestRestartedMemberCallsWipedNamedNodes(t *testing.T) {
 }
 
 func TestSeedsUnderOtherNamesAreNotCalledAgain(t *testing.T) {
+	long.Medium(t)
 	for name, spell := range map[string]func(int) string{
 		"final dot":  func(n int) string { return strings.ToUpper(podName(n)) + ".:443" },
 		"other name": func(n int) string { return fmt.Sprintf("other%d.test:443", n) },
@@ -175,6 +181,7 @@ func TestJoinErrorNamesTheSeed(t *testing.T) {
 }
 
 func TestSwallowedPacketStreamIsDialedAgain(t *testing.T) {
+	long.Medium(t)
 	withPods(t, true, func(p *pods) {
 		p.ingress(0, ingressIP)
 		members := p.cluster(nil)
@@ -190,6 +197,7 @@ func TestSwallowedPacketStreamIsDialedAgain(t *testing.T) {
 }
 
 func TestNamedNodesOutlastTheirNameServer(t *testing.T) {
+	long.Medium(t)
 	withPods(t, false, func(p *pods) {
 		members := p.cluster(nil)
 		p.names.Clear()
