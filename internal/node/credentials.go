@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node/creds/certs"
 	"github.com/copycat-replication/copycat/internal/node/creds/rotation"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
@@ -24,6 +25,9 @@ func (n *Node) openCredentials(self datadir.Identity) error {
 	n.credentials = rotation.New(n.config)
 	var established security.Protection
 	n.posture, established = n.config.SecurityMode.Resolve(n.config.Credentials(), self.Established)
+	if err := n.config.CheckPosture(n.posture); err != nil {
+		return fault.Config("%w", err)
+	}
 	required, err := rotation.StillRequired(self, n.posture)
 	if err != nil || established == self.Established && self.Required != nil && slices.Equal(required, self.Required) {
 		return err

@@ -87,5 +87,17 @@ func (c *Config) modeFaults() []error {
 	if wanted := c.SecurityMode.Posture(); wanted.AcceptsPlain() && !wanted.SendsPlain() && !p.AcceptsPlain() {
 		return []error{fmt.Errorf("SecurityMode %q sends secured traffic, but the ClusterKey or TLS for that is not set", c.SecurityMode)}
 	}
+	if err := c.CheckPosture(p); err != nil {
+		return []error{err}
+	}
+	return nil
+}
+
+// CheckPosture refuses a single port that looks closed by TLS, while its gossip still accepts traffic without the key.
+func (c *Config) CheckPosture(p security.Posture) error {
+	if c.SinglePort && p.TLS == security.Required && p.Key.Optional() {
+		return fmt.Errorf("SinglePort with strict TLS needs a strict ClusterKey, but SecurityMode %q makes the key optional, so anyone who "+
+			"reaches the port could join: add the key before SinglePort, and remove TLS before the key", c.SecurityMode)
+	}
 	return nil
 }

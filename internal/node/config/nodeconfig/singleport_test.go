@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/security"
 )
 
 type listenerAt struct {
@@ -41,6 +42,20 @@ func TestSinglePortWithTLSNeedsAKey(t *testing.T) {
 		err := c.WithDefaults().Validate()
 		if refused := errors.Is(err, fault.ErrConfig) && strings.Contains(err.Error(), "needs a ClusterKey"); refused != (key == nil) {
 			t.Errorf("key of %d bytes: %v", len(key), err)
+		}
+	}
+}
+
+func TestSinglePortWithStrictTLSNeedsAStrictKey(t *testing.T) {
+	for mode, want := range map[security.Mode]bool{
+		security.AcceptKey: true, security.PreferKey: true,
+		security.Strict: false, security.Accept: false, security.Prefer: false, security.AcceptTLS: false, security.PreferTLS: false,
+	} {
+		for _, single := range []bool{false, true} {
+			c := Config{SinglePort: single, TLS: &tls.Config{Certificates: make([]tls.Certificate, 1)}, ClusterKey: make([]byte, 16), SecurityMode: mode}
+			if err := c.WithDefaults().Validate(); errors.Is(err, fault.ErrConfig) != (want && single) {
+				t.Errorf("mode %s, single port %v: %v", mode, single, err)
+			}
 		}
 	}
 }
