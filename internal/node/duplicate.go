@@ -47,7 +47,7 @@ func (n *Node) claimID(self datadir.Identity, ip string) error {
 		former = append(former[:space-1], former[len(former)-1])
 	}
 	addresses := slices.Concat(current, former)
-	if slices.Equal(addresses, self.Addresses) {
+	if slices.Equal(addresses, n.stores.Dir.Identity().Addresses) {
 		return nil
 	}
 	return n.stores.Dir.Change(func(i *datadir.Identity) { i.Addresses = addresses })

@@ -50,6 +50,7 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 	if n.config.Listener == nil {
 		port = n.transport.Addr().(*net.TCPAddr).Port
 	}
+	former := n.formerAddresses(self, own, port)
 	startGossip := func(bound, advertised int) error {
 		g, err := gossip.Start(gossip.Config{
 			Node: self.Node, Incarnation: self.Incarnation, Cluster: self.Cluster,
@@ -57,7 +58,7 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 			AdvertisePort: advertised, TransportPort: cmp.Or(n.config.AdvertiseCopyCatPort, port),
 			Name: n.config.NodeName, DataCenter: n.config.DataCenter, Rack: n.config.Rack, Capacity: n.config.Capacity, NonVoting: n.config.NonVoting, Drained: self.Drained, Version: protocolVersion - n.env.LevelsBehind,
 			Peers: n.config.PeersToContact, Remembered: remembered(self), Key: secrets.Key, OtherKeys: secrets.OtherKeys, Security: n.posture, Profile: n.config.Profile, Logger: n.log,
-			Founding: n.founding(self), Remember: n.remember, Addresses: self.Addresses, Introduce: n.introduce, Withdraw: n.withdraw,
+			Founding: n.founding(self), Remember: n.remember, Addresses: former, Introduce: n.introduce, Withdraw: n.withdraw,
 			Upgrade: n.firstStatement,
 		})
 		if err == nil {
@@ -77,7 +78,10 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 	if err != nil || self.CopyCatPort == port && self.GossipPort == gossipPort && self.OwnDialer == ownDialer {
 		return err
 	}
-	return n.stores.Dir.Change(func(i *datadir.Identity) { i.CopyCatPort, i.GossipPort, i.OwnDialer = port, gossipPort, ownDialer })
+	return n.stores.Dir.Change(func(i *datadir.Identity) {
+		i.CopyCatPort, i.GossipPort, i.OwnDialer = port, gossipPort, ownDialer
+		i.Addresses = former // a copy that claimID refuses must know the former port at its next start too
+	})
 }
 
 // clusterWhenReady is the transport's question whom to talk to: nobody, until

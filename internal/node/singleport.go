@@ -1,9 +1,11 @@
 package node
 
 import (
+	"cmp"
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -40,6 +42,22 @@ func (n *Node) lastSeen(network *oneport.Port) func(id.Node) (string, bool) {
 		}
 		return address, known
 	}
+}
+
+// formerAddresses returns where the original of this directory may gossip, if the directory is a copy. The original
+// may have switched to a single port since, and a lone node has no peer that would tell. ip and port are this process's.
+func (n *Node) formerAddresses(self datadir.Identity, ip string, port int) []string {
+	if len(self.Addresses) == 0 || len(self.Peers) > 0 {
+		return self.Addresses
+	}
+	dataPort := func(host string, port int) string {
+		return net.JoinHostPort(host, strconv.Itoa(cmp.Or(n.config.AdvertiseCopyCatPort, port)))
+	}
+	host, _, _ := net.SplitHostPort(self.Addresses[0])
+	if former := dataPort(host, self.CopyCatPort); former != dataPort(ip, port) && !slices.Contains(self.Addresses, former) {
+		return append(slices.Clip(self.Addresses), former)
+	}
+	return self.Addresses
 }
 
 // remember keeps the addresses of peers for the next start.

@@ -47,7 +47,8 @@ type Peer struct {
 func (p Peer) MayHoldReplicas() bool { return p.State != PeerEmpty && p.State != PeerForeign }
 
 // FindPeers probes the addresses that the directories remember, and then every node that a member
-// there considers alive. key is the cluster key, if there is one.
+// there considers alive. Last it tries the data ports of the other voting nodes, which may have switched to a single
+// port since the directories were written. key is the cluster key, if there is one.
 func FindPeers(ctx context.Context, reports []Report, key []byte) []Peer {
 	var next []string
 	named := make(map[string]bool)
@@ -68,8 +69,13 @@ func FindPeers(ctx context.Context, reports []Report, key []byte) []Peer {
 	var peers []Peer
 	tried, answered := make(map[string]bool), make(map[string]bool)
 	live := make(map[string]string) // address by node ID
-	for len(next) > 0 {
-		probes := probeAll(ctx, next, tried, named, key)
+	for triedDataPorts := false; len(next) > 0 || !triedDataPorts; {
+		ask := func(ctx context.Context, p *probe) { p.ask(ctx, named[p.asked], key) }
+		if len(next) == 0 {
+			next, triedDataPorts = dataPorts(reports, live), true
+			ask = func(ctx context.Context, p *probe) { p.askIfSinglePort(ctx, key) }
+		}
+		probes := probeAll(ctx, next, tried, ask)
 		next = nil
 		for _, p := range probes {
 			if isMember := p.Cluster.String() == reports[0].Identity.ClusterID; ownDialer && p.asked != "" && !isMember {
@@ -112,6 +118,18 @@ func FindPeers(ctx context.Context, reports []Report, key []byte) []Peer {
 	return peers
 }
 
+// dataPorts returns the transport addresses of the voting nodes that are neither live nor among the directories.
+func dataPorts(reports []Report, live map[string]string) (addresses []string) {
+	for _, r := range reports {
+		for _, p := range r.Identity.Roster {
+			if _, isLive := live[p.NodeID]; !isLive && !p.Gone && p.Address != "" && !hasNode(reports, p.NodeID) {
+				addresses = append(addresses, p.Address)
+			}
+		}
+	}
+	return addresses
+}
+
 var errOwnDialer = errors.New("the program dials it with its own Dial, which this command cannot use")
 
 // isOwnAddress reports whether the node of one of the directories was last at an address.
@@ -132,7 +150,7 @@ type probe struct {
 }
 
 // probeAll probes the addresses that are not in tried, and adds them to it.
-func probeAll(ctx context.Context, addresses []string, tried, named map[string]bool, key []byte) []probe {
+func probeAll(ctx context.Context, addresses []string, tried map[string]bool, ask func(context.Context, *probe)) []probe {
 	probes := make([]probe, len(addresses))
 	var calls errgroup.Group
 	calls.SetLimit(probesAtOnce)
@@ -144,13 +162,8 @@ func probeAll(ctx context.Context, addresses []string, tried, named map[string]b
 		calls.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, probeTime)
 			defer cancel()
-			p := &probes[i]
-			if p.asked = address; named[address] {
-				p.askByName(ctx, key)
-			} else if conn, err := dial(ctx, address); err == nil {
-				p.address = conn.RemoteAddr().String()
-				p.ProbeResult, p.err = gossip.Probe(ctx, conn, key)
-			}
+			probes[i].asked = address
+			ask(ctx, &probes[i])
 			return nil
 		})
 	}
@@ -160,6 +173,29 @@ func probeAll(ctx context.Context, addresses []string, tried, named map[string]b
 
 func dial(ctx context.Context, address string) (net.Conn, error) {
 	return (&net.Dialer{Timeout: dialTime}).DialContext(ctx, "tcp", address)
+}
+
+// ask probes a gossip address.
+func (p *probe) ask(ctx context.Context, isNamed bool, key []byte) {
+	if isNamed {
+		p.askByName(ctx, key)
+	} else if conn, err := dial(ctx, p.asked); err == nil {
+		p.address = conn.RemoteAddr().String()
+		p.ProbeResult, p.err = gossip.Probe(ctx, conn, key)
+	}
+}
+
+// askIfSinglePort probes a data port. Only a single port answers gossip's TLS, and anything else there is no peer.
+func (p *probe) askIfSinglePort(ctx context.Context, key []byte) {
+	host, _, _ := net.SplitHostPort(p.asked)
+	conn, err := dial(ctx, p.asked)
+	if err == nil {
+		conn, err = oneport.Route(ctx, conn, host)
+	}
+	if err == nil {
+		p.address = p.asked
+		p.ProbeResult, p.err = gossip.Probe(ctx, conn, key)
+	}
 }
 
 // askByName probes a named node: inside TLS, which an ingress needs and every single port answers, or else without.
