@@ -6,18 +6,19 @@ func TestSegmentLimitSaysWhenEntriesMoveToTheColdStore(t *testing.T) {
 	t.Parallel()
 	const segment = 16 << 10
 	r := newRig(t, func(o *Options) { o.SegmentSize, o.HotBytes, o.RoomyBytes = segment, 4*segment, 8*segment })
-	g, before := r.group(), r.log.Stats()
+	g := r.group()
+	var used, limit int64
 	for last := uint64(1); r.log.Stats().ColdMoved == 0; last++ {
-		before = r.log.Stats()
+		used, limit = r.log.SegmentSpace()
 		r.must(Update{Group: g, Entries: entries(g, last, last, 1, 1000), HardState: hard(1, 1, last)})
 		r.reclaimAll()
 	}
-	if over := before.SegmentBytes - before.SegmentLimit; over < 0 || over > segment {
-		t.Errorf("entries have moved at %d bytes, and the limit was %d", before.SegmentBytes, before.SegmentLimit)
+	if over := used - limit; over < 0 || over > segment {
+		t.Errorf("entries have moved at %d bytes, and the limit was %d", used, limit)
 	}
 	r.fs.SetCapacity(r.fs.Used() + 4*segment)
 	r.log.space.check()
-	if limit := r.log.Stats().SegmentLimit; limit > 5*segment {
+	if _, limit = r.log.SegmentSpace(); limit > 5*segment {
 		t.Errorf("the limit is still %d on a small disk", limit)
 	}
 }

@@ -185,13 +185,23 @@ func (l *Log) Stats() Stats {
 	defer l.index.mu.RUnlock()
 	s.Groups, s.Segments, s.CacheBytes = len(l.index.groups), len(l.index.order), l.index.cache.bytes
 	s.Suspects = len(l.index.suspects)
-	entries := 0
 	for _, seg := range l.index.order {
 		s.SegmentBytes += seg.end
+	}
+	return s
+}
+
+// SegmentSpace returns Stats.SegmentBytes, and about how much the segments may hold before entries move to the cold
+// store, if later entries have the same size. Unlike Stats, it does not visit the groups.
+func (l *Log) SegmentSpace() (used, limit int64) {
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	entries := 0
+	for _, seg := range l.index.order {
+		used += seg.end
 		entries += seg.live
 	}
-	s.SegmentLimit = l.space.hotBytesFor(entries, s.SegmentBytes)
-	return s
+	return used, l.space.hotBytesFor(entries, used)
 }
 
 // Health returns nil, or an error that is ErrDiskFull (soft), ErrFailed (for good) or

@@ -122,7 +122,6 @@ type Stats struct {
 	Suspects      int
 	Segments      int
 	SegmentBytes  int64 // what the segments hold, without what is preallocated
-	SegmentLimit  int64 // about how much they may hold before entries move to the cold store, if later entries have the same size
 	CacheBytes    int64
 	QueuedUpdates int
 	QueuedBytes   int64

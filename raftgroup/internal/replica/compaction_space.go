@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
+	"github.com/copycat-replication/copycat/wal"
 )
 
 // spaceLow says that the node can no longer afford long logs.
@@ -67,7 +68,7 @@ func (l *extendedLogs) add(g *Replica) {
 
 // watch tells all replicas together, because a segment is freed only when none of them needs it.
 func (l *extendedLogs) watch(h *Runtime) {
-	if !l.watched.Load() || h.measureLog(h.Clock.Now()).headroom >= 0 {
+	if !l.watched.Load() || h.walHeadroom() >= 0 {
 		return
 	}
 	l.watched.Store(false) // first: add does the reverse, so no replica is left unwatched
@@ -76,26 +77,39 @@ func (l *extendedLogs) watch(h *Runtime) {
 	}
 }
 
+// segmentedLog is an optional part of api.LogStore.
+type segmentedLog interface{ SegmentSpace() (used, limit int64) }
+
+var _ segmentedLog = (*wal.Log)(nil)
+
+// walHeadroom returns how much the WAL's segments may grow beside extended logs, which may be negative. The last quarter
+// before entries move to the cold store is left for what is written while the replicas fetch their snapshots.
+func (h *Runtime) walHeadroom() int64 {
+	log, ok := h.Log.(segmentedLog)
+	if !ok {
+		return math.MaxInt64
+	}
+	used, limit := log.SegmentSpace()
+	return limit/4*3 - used
+}
+
 // logSize is a measurement of the log of all groups on a node.
 type logSize struct {
 	bytes uint64
-	// headroom is how much the WAL's segments may grow beside extended logs, or negative. The last quarter before entries
-	// move to the cold store is left for what is written while the replicas fetch their snapshots.
-	headroom int64
-	at       time.Time
+	at    time.Time
 }
 
-// measureLog measures the log of all groups. That visits every group, so a result is reused for a tick.
-func (h *Runtime) measureLog(now time.Time) logSize {
+// logBytes returns the size of the log of all groups. Measuring visits every group, so a result is reused for a tick.
+func (h *Runtime) logBytes(now time.Time) uint64 {
 	if last := h.logSize.Load(); last != nil && now.Sub(last.at).Abs() < h.TickInterval {
-		return *last
+		return last.bytes
 	}
 	log, ok := h.Log.(spaceLog)
 	if !ok {
-		return logSize{headroom: math.MaxInt64}
+		return 0
 	}
 	stats := log.Stats()
-	size := &logSize{bytes: uint64(stats.SegmentBytes) + stats.ColdBytes, headroom: stats.SegmentLimit/4*3 - stats.SegmentBytes, at: now}
+	size := &logSize{bytes: uint64(stats.SegmentBytes) + stats.ColdBytes, at: now}
 	h.logSize.Store(size)
-	return *size
+	return size.bytes
 }

@@ -19,3 +19,19 @@ func TestExtendedLogsEndAtThreeQuartersOfTheWAL(t *testing.T) {
 		t.Errorf("the replica was told at %d bytes", held)
 	}
 }
+
+// Measuring the whole log visits every group. The watch lasts for as long as the WAL has space, also on an idle node.
+func TestWatchingTheWALDoesNotMeasureEveryGroup(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, layout{sites: "a"})
+	g, _ := s.node(1).host.Replica(s.genesis.Group.Structure)
+	g.host.extendedLogs.add(g)
+	before := g.host.logSize.Load()
+	s.pass(10 * sceneTick)
+	if !g.host.extendedLogs.watched.Load() {
+		t.Fatal("the watch has ended")
+	}
+	if g.host.logSize.Load() != before {
+		t.Error("a tick has measured the log of all groups")
+	}
+}

@@ -33,10 +33,10 @@ func (d onDisk) MayKeepLog(index uint64) bool { return d.g.mayKeepLog(index) }
 // SpaceForLog also covers a doubling of the node's whole log, because other groups may keep a long one too.
 func (d onDisk) SpaceForLog(size int64) uint64 {
 	const snapshots = 4
-	return max(snapshots*uint64(size), 2*d.g.host.measureLog(d.g.now).bytes)
+	return max(snapshots*uint64(size), 2*d.g.host.logBytes(d.g.now))
 }
 
-func (d onDisk) FitsWAL(bytes int64) bool { return bytes <= d.g.host.measureLog(d.g.now).headroom }
+func (d onDisk) FitsWAL(bytes int64) bool { return bytes <= d.g.host.walHeadroom() }
 
 func (d onDisk) HasRoom(bytes uint64) bool {
 	d.g.store.diskCalls.Begin()
