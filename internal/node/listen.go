@@ -28,6 +28,7 @@ const engineCalls = 128
 func (n *Node) listen(self datadir.Identity, own string) error {
 	bind, secrets := cmp.Or(n.config.BindAddress, own), n.credentials.Credentials()
 	network := &oneport.Port{Base: n.env.Network, Single: n.config.SinglePort, TLS: secrets.TLS != nil, Listener: n.config.Listener, Dialer: n.config.Dial}
+	n.keepLastAddresses(self, network)
 	var replication transport.Network = n.env.Network
 	if network.Single {
 		replication = network

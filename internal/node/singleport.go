@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -41,6 +42,30 @@ func (n *Node) lastSeen(network *oneport.Port) func(id.Node) (string, bool) {
 			return network.LastAddress(address)
 		}
 		return address, known
+	}
+}
+
+// keepLastAddresses carries the addresses of named peers across restarts. Without them, a node that restarts while
+// its name server is down would take those peers for lost.
+func (n *Node) keepLastAddresses(self datadir.Identity, network *oneport.Port) {
+	for name, address := range self.LastAddresses {
+		network.Recall(name, address)
+	}
+	n.running.Go(func() { n.repeat(nil, func() { n.storeLastAddresses(network) }) })
+}
+
+func (n *Node) storeLastAddresses(network *oneport.Port) {
+	stored, last := n.stores.Dir.Identity(), make(map[string]string)
+	for _, name := range stored.NamedPeers {
+		if address, known := network.LastAddress(name); known {
+			last[name] = address
+		}
+	}
+	if maps.Equal(last, stored.LastAddresses) {
+		return
+	}
+	if err := n.stores.Dir.Change(func(i *datadir.Identity) { i.LastAddresses = last }); err != nil {
+		n.log.Debug("addresses of named peers not stored, will try again", "error", err)
 	}
 }
 

@@ -3,6 +3,8 @@ package promotion
 import (
 	"context"
 	"errors"
+	"net"
+	"slices"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
@@ -14,9 +16,11 @@ import (
 type unusable struct {
 	Node  id.Node
 	Cause string
+	// Unresolved says that the node may run: it is dialed only by name, and the name does not resolve.
+	Unresolved bool `json:",omitempty"`
 }
 
-// probeAll returns the nodes that answer, and those that only show that they run.
+// probeAll returns the nodes that answer, and those that only show that they run, or whose names lead nowhere.
 func (s *Service) probeAll(ctx context.Context, nodes []id.Node) (reached []id.Node, running []unusable) {
 	type outcome struct {
 		err  error
@@ -31,10 +35,19 @@ func (s *Service) probeAll(ctx context.Context, nodes []id.Node) (reached []id.N
 		case o.err == nil:
 			reached = append(reached, nodes[i])
 		case o.runs:
-			running = append(running, unusable{nodes[i], o.err.Error()})
+			running = append(running, unusable{Node: nodes[i], Cause: o.err.Error()})
+		case s.isUnresolved(nodes[i], o.err):
+			running = append(running, unusable{Node: nodes[i], Cause: o.err.Error(), Unresolved: true})
 		}
 	}
 	return reached, running
+}
+
+// isUnresolved reports whether err is a failed lookup of a named node. A node with two ports has an IP address in gossip.
+func (s *Service) isUnresolved(node id.Node, err error) bool {
+	_, lookupFailed := errors.AsType[*net.DNSError](err)
+	recorded, _ := s.Peers.Recorded(node)
+	return lookupFailed && slices.Contains(s.Dir.Identity().NamedPeers, recorded.Transport)
 }
 
 // reach pings a node until it answers, the connection is refused or rejected, or ctx ends. It returns the last error.

@@ -133,6 +133,9 @@ func (p *Port) LastAddress(name string) (string, bool) {
 	return last.address, known
 }
 
+// Recall sets the LastAddress of a name to that of an earlier run.
+func (p *Port) Recall(name, address string) { p.setLast(name, lastAddress{address: address}) }
+
 func (p *Port) last(name string) (lastAddress, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -61,6 +62,45 @@ func TestNoPromotionBesideNamedNodesThatDoNotResolve(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestNoPromotionAfterARestartWithoutNames(t *testing.T) {
+	t.Parallel()
+	configure := func(i int, cfg *copycat.Config) {
+		nameNode(i, cfg)
+		cfg.DataCenter = fmt.Sprint("dc", i/3)
+	}
+	unresolved := func(_ context.Context, _, address string) (net.Conn, error) {
+		return nil, &net.DNSError{Err: "no such host", Name: address, IsNotFound: true}
+	}
+	for _, ownDialer := range []bool{false, true} {
+		t.Run(fmt.Sprint("own dialer ", ownDialer), func(t *testing.T) {
+			virtual.Run(t, virtual.Options{Nodes: 4, Configure: configure}, func(t *testing.T, c *virtual.Cluster) {
+				if _, err := kv.Open[int](t.Context(), c.Node(3), "orders"); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Minute)
+				c.Stop(3)
+				c.ForgetNames()
+				want := "answers" // at its last address
+				if ownDialer {
+					c.Config(3).Dial, want = unresolved, "does not resolve"
+				}
+				c.Restart(3)
+				time.Sleep(time.Minute)
+				_, err := copycat.Promote(t.Context(), c.Node(3), copycat.PromoteOptions{})
+				if !errors.Is(err, copycat.ErrPromotionRefused) || !strings.Contains(err.Error(), want) {
+					t.Fatalf("Promote: %v", err)
+				}
+				for primary := range 3 {
+					c.Stop(primary)
+				}
+				if _, err := copycat.Promote(t.Context(), c.Node(3), copycat.PromoteOptions{Force: ownDialer}); err != nil {
+					t.Fatalf("Promote beside a stopped primary: %v", err)
+				}
+			})
+		})
+	}
 }
 
 type closeCounter struct {
