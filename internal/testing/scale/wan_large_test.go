@@ -137,7 +137,7 @@ func TestLargeStateOutlastsAStubDuringAnOutage(t *testing.T) {
 			propose <- make([]byte, mib)
 			time.Sleep(250 * time.Millisecond)
 		}
-		time.Sleep(10 * time.Second)
+		time.Sleep(5 * time.Minute) // until gossip has given up on the holder, and the stub has been asked
 		if held := w.status(home).Snapshot; held != 1 {
 			w.t.Fatalf("the stub's node holds a snapshot of %d changes", held)
 		}

@@ -228,7 +228,7 @@ func TestSnapshotOfACopyThatIsOutvotedMeanwhileIsDropped(t *testing.T) {
 				s.write(1, "second")
 				s.vote(s.replica(1).lastIndex, digests)
 				s.must(s.inStep(s.node(2), func(g *Replica) { // as voteDigests does for a producer with digests of later rounds
-					g.sessions.bySession[s.session(2)].voter.Follow(s.session(2), g.state, &g.store.dispute)
+					_ = g.sessions.bySession[s.session(2)].voter.Follow(s.session(2), g.state, &g.store.dispute) // the verdict for the subscriber is not under test
 				}))
 			}
 			s.expectHeld(commits)
