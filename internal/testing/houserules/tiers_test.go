@@ -129,7 +129,7 @@ func TestCILeavesNothingOut(t *testing.T) {
 		t.Fatal("found no -skip in .ci/run")
 	}
 	for test := range strings.SplitSeq(skipped[1], "|") {
-		if !strings.Contains(script+readFile(t, ".ci/deploy"), "must-run Test"+test+" ") {
+		if !strings.Contains(script+readFile(t, ".ci/deploy")+readFile(t, ".ci/ingress"), "must-run Test"+test+" ") {
 			t.Errorf(".ci/run skips Test%s, and no step runs it", test)
 		}
 	}
