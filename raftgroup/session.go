@@ -7,7 +7,6 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lease"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
@@ -77,13 +76,13 @@ func (h *Host) SessionNodes(ctx context.Context, s id.Structure) (map[uint64]id.
 	return replica.Ask(ctx, g, replica.SessionNodes{})
 }
 
-// LiveSessions returns the live sessions of a structure in any order, by this host's replica.
-func (h *Host) LiveSessions(ctx context.Context, s id.Structure) ([]api.LiveSession, error) {
+// EarlyExpiryNodes is SessionNodes for only the sessions that expire early.
+func (h *Host) EarlyExpiryNodes(ctx context.Context, s id.Structure) (map[uint64]id.Node, error) {
 	g, err := h.registry.groupOrWhy(s)
 	if err != nil {
 		return nil, err
 	}
-	return replica.Ask(ctx, g, replica.LiveSessions{})
+	return replica.Ask(ctx, g, replica.SessionNodes{OnlyEarlyExpiry: true})
 }
 
 // handOverWait bounds how long a host that stops waits for groups that may have lost their quorum.

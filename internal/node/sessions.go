@@ -1,9 +1,9 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
@@ -24,7 +24,11 @@ func Sessions(ctx context.Context, subscription handled, s id.Structure) ([]Sess
 	if n == nil {
 		return nil, errors.ErrUnsupported
 	}
-	live, err := n.host.LiveSessions(ctx, s)
+	owners, err := n.host.SessionNodes(ctx, s)
+	if err != nil {
+		return nil, n.Explain(err)
+	}
+	early, err := n.host.EarlyExpiryNodes(ctx, s) // second, so that it lacks only sessions that have ended since
 	if err != nil {
 		return nil, n.Explain(err)
 	}
@@ -33,10 +37,11 @@ func Sessions(ctx context.Context, subscription handled, s id.Structure) ([]Sess
 		options = g.Status().Options
 	}
 	scores := n.peers.Preference().Scores(options.Placement(), n.peers.Gossip().Nodes())
-	all := make([]SessionStatus, 0, len(live))
-	for _, l := range live {
-		all = append(all, SessionStatus{ID: l.ID, NodeID: l.Node.String(), EarlyExpiry: l.EarlyExpiry, Preference: scores[l.Node]})
+	all := make([]SessionStatus, 0, len(owners))
+	for _, session := range slices.Sorted(maps.Keys(owners)) {
+		owner := owners[session]
+		_, isEarly := early[session]
+		all = append(all, SessionStatus{ID: raftgroup.SessionID(session), NodeID: owner.String(), EarlyExpiry: isEarly, Preference: scores[owner]})
 	}
-	slices.SortFunc(all, func(a, b SessionStatus) int { return cmp.Compare(a.ID, b.ID) })
 	return all, nil
 }

@@ -72,13 +72,6 @@ type GroupStatus struct {
 	StandbyBehind time.Time
 }
 
-// LiveSession is a session that has opened and not ended.
-type LiveSession struct {
-	ID          SessionID
-	Node        id.Node
-	EarlyExpiry bool
-}
-
 // Missing says what a leader knows of a member that it does not hear of.
 type Missing struct {
 	// Since is when the leader began to miss it, by the host's clock. A new leader

@@ -2,13 +2,11 @@ package hosttest_test
 
 import (
 	"errors"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup"
-	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -29,8 +27,8 @@ func TestLeaseOnAFullDisk(t *testing.T) {
 		}
 		expect := func(want bool) {
 			t.Helper()
-			live, err := c.Nodes[1].Host.LiveSessions(t.Context(), s)
-			isLive := slices.Contains(live, api.LiveSession{ID: session.ID(), Node: n.ID})
+			live, err := c.Nodes[1].Host.SessionNodes(t.Context(), s)
+			isLive := live[uint64(session.ID())] == n.ID
 			if err != nil || isLive != want || (session.Err() == nil) != want {
 				t.Fatalf("the live sessions are %v (%v), and the owner's has the error %v", live, err, session.Err())
 			}

@@ -4,34 +4,24 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
 // SessionNodes asks for the node of each live session.
-type SessionNodes struct{}
+type SessionNodes struct{ OnlyEarlyExpiry bool }
 
-func (SessionNodes) serve(g *Replica, reply func(map[uint64]id.Node, error)) {
-	nodes := make(map[uint64]id.Node, len(g.state.Sessions.Live))
-	for session, s := range g.state.Sessions.Live {
-		nodes[session] = s.Node
-	}
-	reply(nodes, nil)
-}
-
-// LiveSessions asks for the live sessions, in any order.
-type LiveSessions struct{}
-
-func (LiveSessions) serve(g *Replica, reply func([]api.LiveSession, error)) {
+func (q SessionNodes) serve(g *Replica, reply func(map[uint64]id.Node, error)) {
 	if g.state == nil {
 		reply(nil, nil)
 		return
 	}
-	live := make([]api.LiveSession, 0, len(g.state.Sessions.Live))
+	nodes := make(map[uint64]id.Node, len(g.state.Sessions.Live))
 	for session, s := range g.state.Sessions.Live {
-		live = append(live, api.LiveSession{ID: api.SessionID(session), Node: s.Node, EarlyExpiry: s.ExpiresEarly()})
+		if !q.OnlyEarlyExpiry || s.ExpiresEarly() {
+			nodes[session] = s.Node
+		}
 	}
-	reply(live, nil)
+	reply(nodes, nil)
 }
 
 // Subscribers asks the leader which nodes have sessions. It does not wake the group.
