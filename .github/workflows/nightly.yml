@@ -21,7 +21,7 @@ jobs:
           - steps: race_real
           - steps: lint lint_rest platforms
           - steps: s3 alerts dashboard browser deploy ingress manual
-          - steps: hashiraft hashicorp
+          - steps: adapter hashiraft hashicorp
           - steps: bench ssh table peers
     runs-on: ubuntu-24.04
     timeout-minutes: 180

@@ -12,11 +12,16 @@ import (
 )
 
 // TestCIRunsEveryGuarantee checks the chain from a citation to a run: .ci/run enables the required long tests
-// in all packages, each cited test is required, and each required test exists in this module.
+// in all packages, each cited test is required, and each required test exists in this module or in hashiraft.
 func TestCIRunsEveryGuarantee(t *testing.T) {
 	t.Parallel()
 	script := readFile(t, ".ci/run")
-	for _, line := range []string{"long=" + long.CI, long.Variable + `=$long go test ./...`, long.Variable + `=$long go test -tags=system "$skip" "${system[@]}"`} {
+	for _, line := range []string{
+		"long=" + long.CI,
+		long.Variable + `=$long go test ./...`,
+		long.Variable + `=$long go test -tags=system "$skip" "${system[@]}"`,
+		`go -C hashiraft test ./...; }`,
+	} {
 		if !regexp.MustCompile(`(?m)^[^#\n]*` + regexp.QuoteMeta(line) + `( #.*)?$`).MatchString(script) {
 			t.Errorf(".ci/run lacks the command: %s", line)
 		}
@@ -34,7 +39,7 @@ func TestCIRunsEveryGuarantee(t *testing.T) {
 	}
 	for _, pattern := range required {
 		pkg, test, _ := strings.Cut(pattern, ".")
-		if exists(pkg + "/go.mod") {
+		if pkg != "hashiraft" && exists(pkg+"/go.mod") {
 			t.Errorf("%s is in another module, which go test ./... omits", pattern)
 		}
 		if covers("bench/...", pkg) {
