@@ -220,7 +220,8 @@ func TestSnapshotTransferContinuesAfterARestart(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		w.Stop(far)
 		w.writeMiB(writer, 16)
-		time.Sleep(20 * time.Second)
+		time.Sleep(time.Minute) // a last snapshot may reclaim the end of the log, and would replace the one in transfer
+		newest := w.status(home).Snapshot
 		received := func() float64 { return w.acrossSites(far, "copycat_dc_received_bytes_total") }
 		check(w.t, w.Start(far))
 		time.Sleep(size / bandwidth * time.Second * 3 / 4)
@@ -231,7 +232,8 @@ func TestSnapshotTransferContinuesAfterARestart(t *testing.T) {
 		check(w.t, w.Start(far))
 		w.checkCount(w.openCounter(far, "table0", size), 18)
 		if got := received(); got > size*3/4 {
-			w.t.Errorf("the site has received %.0f bytes after its restart", got)
+			w.t.Errorf("the site has received %.0f bytes after its restart; it began with a snapshot of %d changes, and holds one of %d",
+				got, newest, w.status(far).Snapshot)
 		}
 	})
 }
