@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -85,6 +86,74 @@ func TestWrongRequirementsAreFound(t *testing.T) {
 			t.Errorf("%s: %q, want %q", c.version, got, c.want)
 		}
 	}
+}
+
+// A release is the commit whose changelog has no unreleased section. Go ignores the replace line of a module that it
+// fetches, so the release's hashiraft runs on the library that its go.mod requires.
+func TestReleasedAdapterRequiresTheReleasesLibrary(t *testing.T) {
+	t.Parallel()
+	lacking := lackingAtRelease(t, "", func(path string) string { return readFile(t, path) })
+	if len(lacking) > 0 {
+		t.Errorf("this is a release, but hashiraft/go.mod requires a library without its changes to %s. See \"Making a release\" in CONTRIBUTING.md.",
+			strings.Join(lacking, ", "))
+	}
+}
+
+func TestReleaseWithAnOlderLibraryIsFound(t *testing.T) {
+	t.Parallel()
+	lackingAt := func(commit string) []string {
+		return lackingAtRelease(t, commit, func(path string) string {
+			text, err := git("show", commit+":"+path)
+			if err != nil {
+				t.Skipf("the git history lacks %s: %v", commit, err)
+			}
+			return text
+		})
+	}
+	const release = "fdbf00a9" // 0.12, whose hashiraft requires a library of 0.12-dev
+	lacking := lackingAt(release)
+	if !slices.Contains(lacking, "internal/sys/release/release.go") {
+		t.Errorf("the release number is not among the lacking files: %v", lacking)
+	}
+	for _, path := range lacking {
+		if strings.HasSuffix(path, "_test.go") || strings.HasSuffix(path, ".md") || strings.HasPrefix(path, "bench/") {
+			t.Errorf("%s counts as the library's code", path)
+		}
+	}
+	if lacking := lackingAt(release + "^"); len(lacking) > 0 {
+		t.Errorf("the commit before the release is held to its rule: %v", lacking)
+	}
+}
+
+// libraryFiles are git's pathspecs for what a program that imports the library can compile.
+var libraryFiles = []string{
+	":/*.go", ":/go.mod", ":/admin/page",
+	":!/*_test.go", ":!/*/testdata/*", ":!/bench", ":!/examples", ":!/hashiraft",
+}
+
+// lackingAtRelease lists the library's files that differ between a release and the commit that its hashiraft requires.
+// It returns nil between releases. An empty commit is the working tree, and read returns a file of that tree.
+func lackingAtRelease(t *testing.T, commit string, read func(path string) string) []string {
+	t.Helper()
+	if strings.Contains(read("CHANGELOG.md"), "\n## Unreleased\n") {
+		return nil
+	}
+	required := requiredCore.FindStringSubmatch(read("hashiraft/go.mod"))
+	if required == nil {
+		t.Fatal("hashiraft/go.mod requires no pseudo-version of the library")
+	}
+	if _, err := git("cat-file", "-e", required[2]); err != nil && os.Getenv("COPYCAT_REQUIRE_RELEASE") == "" {
+		t.Skipf("the git history lacks the required commit: %v", err)
+	}
+	args := []string{"diff", "--name-only", required[2]}
+	if commit != "" {
+		args = append(args, commit)
+	}
+	paths, err := git(slices.Concat(args, []string{"--"}, libraryFiles)...)
+	if err != nil {
+		t.Fatalf("git %s: %v", strings.Join(args, " "), err)
+	}
+	return strings.Fields(paths)
 }
 
 // git runs in UTC, the zone of pseudo-versions.
