@@ -139,5 +139,7 @@ func (c *contacts) isPresent(from seedAddress, self netip.AddrPort) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	led := c.leads[from].to
-	return c.answersLocked(from.address) || c.answersLocked(led) || led == self && c.alive.Load() > 0
+	leadsToAMember := c.answersLocked(from.address) || c.answersLocked(led)
+	isAlone := c.alive.Load() == 0
+	return leadsToAMember || led == self && !isAlone
 }

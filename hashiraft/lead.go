@@ -94,7 +94,8 @@ func (g *Group) Leader() *Leader {
 // then, a node that is cut off may name a former leader. It never waits.
 func (g *Group) LeaderWithID() (raft.ServerAddress, raft.ServerID) {
 	t := g.machine.terms.get()
-	if hasLost := g.campaign != nil && g.campaign.hasLost(t); hasLost || g.Err() != nil || g.quorum.isLost(g.sub) {
+	hasLost := g.campaign != nil && g.campaign.hasLost(t)
+	if hasLost || g.Err() != nil || g.quorum.isLost(g.sub) {
 		return "", ""
 	}
 	return t.leader.address, t.leader.id

@@ -76,7 +76,8 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 		})
 	}
 	ownDialer := n.config.Dial != nil
-	if err != nil || self.CopyCatPort == port && self.GossipPort == gossipPort && self.OwnDialer == ownDialer {
+	isRecorded := self.CopyCatPort == port && self.GossipPort == gossipPort && self.OwnDialer == ownDialer
+	if err != nil || isRecorded {
 		return err
 	}
 	return n.stores.Dir.Change(func(i *datadir.Identity) {

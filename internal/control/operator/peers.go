@@ -122,7 +122,9 @@ func FindPeers(ctx context.Context, reports []Report, key []byte) []Peer {
 func dataPorts(reports []Report, live map[string]string) (addresses []string) {
 	for _, r := range reports {
 		for _, p := range r.Identity.Roster {
-			if _, isLive := live[p.NodeID]; !isLive && !p.Gone && p.Address != "" && !hasNode(reports, p.NodeID) {
+			_, isLive := live[p.NodeID]
+			isAccountedFor := isLive || p.Gone || hasNode(reports, p.NodeID)
+			if !isAccountedFor && p.Address != "" {
 				addresses = append(addresses, p.Address)
 			}
 		}

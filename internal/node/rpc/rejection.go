@@ -13,5 +13,7 @@ func IsRejection(err error) bool {
 	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
 	_, plain := errors.AsType[tls.RecordHeaderError](err)
 	op, failed := errors.AsType[*net.OpError](err)
-	return unverified || plain || failed && op.Op == "remote error" /* a TLS alert */ || errors.Is(err, transport.ErrBadKey)
+	isTLSAlert := failed && op.Op == "remote error"
+	isTLSRejection := unverified || plain || isTLSAlert
+	return isTLSRejection || errors.Is(err, transport.ErrBadKey)
 }

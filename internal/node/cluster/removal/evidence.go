@@ -19,7 +19,8 @@ type stalledReplica struct {
 func (s *Service) led(structures []id.Structure) []id.Structure {
 	return slices.DeleteFunc(slices.Clone(structures), func(structure id.Structure) bool {
 		st, held := s.Host.GroupStatus(structure)
-		return !held || !st.IsLeader || st.Failed || st.DiskFull
+		leads, works := held && st.IsLeader, !st.Failed && !st.DiskFull
+		return !leads || !works
 	})
 }
 
