@@ -36,7 +36,14 @@ func (s Setting) ignores(text string) bool {
 	if s.ignored != nil {
 		return s.ignored(text)
 	}
-	return text == "" && !s.Secret
+	return text == "" && !s.Secret || s.isServiceLink(text)
+}
+
+// isServiceLink reports whether text is the NAME_PORT=tcp://address that Kubernetes sets in every pod, for each Service
+// of the namespace. That depends on the setting's name, whatever its type.
+func (s Setting) isServiceLink(text string) bool {
+	protocol, _, isURL := strings.Cut(text, "://")
+	return isURL && strings.HasSuffix("-"+s.Name, "-port") && slices.Contains([]string{"tcp", "udp", "sctp"}, protocol)
 }
 
 // source is a flag and its variable.

@@ -64,14 +64,9 @@ func Duration(name string, to *time.Duration, usage string) Setting {
 
 // Port is a setting for a port number.
 func Port(name string, to *int, usage string) Setting {
-	s := typed(name, to, usage, "a port from 0 to 65535", func(text string) (int, error) {
+	return typed(name, to, usage, "a port from 0 to 65535", func(text string) (int, error) {
 		return narrow[int](parseUint(text, 16))
 	})
-	// Kubernetes sets NAME_PORT=tcp://address in every pod, for each Service of the namespace.
-	s.ignored = func(text string) bool {
-		return text == "" || strings.HasPrefix(text, "tcp://") || strings.HasPrefix(text, "udp://")
-	}
-	return s
 }
 
 type integer interface{ int | int64 | uint32 | uint64 }
