@@ -14,9 +14,12 @@ import (
 )
 
 const (
-	// dialBackPatience is how long a peer may answer this node before some node must have dialed it. Each node
-	// probes a new peer within a second. The time is shorter than the grace period of no_catalog, which it explains.
+	// dialBackPatience is how long a peer may answer this node before some node must have dialed it, in a small
+	// cluster. The time is shorter than the grace period of no_catalog, which it explains.
 	dialBackPatience = 7 * time.Second
+	// dialBackPerPeer extends that in a larger one. Once the idle connections have closed, only routine probes dial
+	// this node. Each node makes one a second, in turn, and all may be in step. The other second is for slow probes.
+	dialBackPerPeer = 2 * time.Second
 
 	addressRemedy = "set Hostname and the advertised ports to an address at which the other nodes reach this one, " +
 		`and open or forward those ports; see "Networks", docs/operations/networks.md`
@@ -53,11 +56,11 @@ func (w *inboundWatch) record(witness id.Node, now time.Time) {
 	w.witness, w.last = witness, now
 }
 
-// undialedBy returns a running peer once no node has dialed this one for dialBackPatience, and otherwise zero.
-func (w *inboundWatch) undialedBy() id.Node {
+// undialedBy returns a running peer once all peers have had time to dial this node and none has, and otherwise zero.
+func (w *inboundWatch) undialedBy(peers int) id.Node {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.last.Sub(w.first) < dialBackPatience {
+	if w.last.Sub(w.first) < max(dialBackPatience, time.Duration(peers)*dialBackPerPeer) {
 		return id.Node{}
 	}
 	return w.witness

@@ -75,3 +75,30 @@ func TestAdviceOfAnUnreachableNode(t *testing.T) {
 		}
 	}
 }
+
+// Each peer probes one node in a round, so an idle node may go undialed until their turns come again.
+func TestUndialedWaitsForThePeersRoutineProbes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		answers := func(context.Context, id.Node) error { return nil }
+		m := NewMonitor(nil, answers, slog.New(slog.DiscardHandler))
+		peers := make([]gossip.Node, 30)
+		for i := range peers {
+			peers[i].ID = id.Node{byte(i + 1)}
+		}
+		isUndialedAfter := func(rounds int) bool {
+			for range rounds {
+				time.Sleep(time.Second)
+				m.Probe(t.Context(), peers)
+				m.CheckInbound(t.Context(), false, answers)
+			}
+			return !m.complete(&Facts{}).UndialedBy.IsZero()
+		}
+		if isUndialedAfter(len(peers) + 5) {
+			t.Error("the node counts as undialed before every peer has had time to probe it")
+		}
+		if !isUndialedAfter(len(peers)) {
+			t.Error("the node never counts as undialed")
+		}
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
@@ -91,5 +92,22 @@ func TestLostCatalogStillAdvisesARestore(t *testing.T) {
 		c.Stop(1)
 		noErrors(t, c.Start(1))
 		waitStatus(t, c.Node(1), "the advice on a node that has never seen a holder", advisesRestore)
+	})
+}
+
+// Nodes that start together probe in step, so all connections to an idle one close at about the same time.
+func TestIdleClientsDoNotCountAsUnreachable(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	clients := func(i int, cfg *copycat.Config) { cfg.NonVoting = i >= 3 }
+	virtual.Run(t, virtual.Options{Nodes: 16, Configure: clients}, func(t *testing.T, c *virtual.Cluster) {
+		for range 100 {
+			time.Sleep(2 * time.Second)
+			for _, p := range c.Running() {
+				if found := p.Node.Status().Conditions; len(found) > 0 {
+					t.Fatalf("got %+v", found)
+				}
+			}
+		}
 	})
 }
