@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"bytes"
 	"crypto/tls"
 	"errors"
 	"net"
@@ -16,4 +17,13 @@ func IsRejection(err error) bool {
 	isTLSAlert := failed && op.Op == "remote error"
 	isTLSRejection := unverified || plain || isTLSAlert
 	return isTLSRejection || errors.Is(err, transport.ErrBadKey)
+}
+
+// handshakeMagic begins the transport's handshake, and so the refusal with which a node without TLS answers a TLS hello.
+const handshakeMagic = "CPYC"
+
+// IsOtherProtocol reports whether a TLS hello was answered by neither TLS nor a node, for example by a web server.
+func IsOtherProtocol(err error) bool {
+	answer, plain := errors.AsType[tls.RecordHeaderError](err)
+	return plain && !bytes.HasPrefix(answer.RecordHeader[:], []byte(handshakeMagic))
 }

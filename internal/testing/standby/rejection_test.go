@@ -9,11 +9,14 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
+	"net/http"
 	"testing"
 	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
+	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
 // ownAuthority returns mutual TLS with a certificate that is its own CA.
@@ -60,4 +63,32 @@ func TestNoPromotionBesideAPrimaryThatRejectsTheStandby(t *testing.T) {
 			}, func(_ int, c *copycat.Config) { c.TLS, c.ClusterKey = good.Clone(), key })
 		})
 	}
+}
+
+// Gossip fails too, so the primary's answer to a TLS hello is the only sign that it runs.
+func TestNoPromotionBesideAPrimaryWithoutTLS(t *testing.T) {
+	twoSites(t, 1, func(t *testing.T, s sites) {
+		s.put(s.open(0, "m"), "k", 1)
+		s.settle()
+		s.Stop(1)
+		s.Config(1).TLS, s.Config(1).ClusterKey = ownAuthority(t), bytes.Repeat([]byte{1}, 32)
+		s.ok(s.Start(1))
+		s.refused(1, copycat.PromoteOptions{}, "n0", "runs")
+	})
+}
+
+func TestPromotionBesideAWebServerAtTheLostPrimarysAddress(t *testing.T) {
+	secured := ownAuthority(t)
+	twoSites(t, 1, func(t *testing.T, s sites) {
+		s.put(s.open(0, "m"), "k", 1)
+		s.settle()
+		s.Kill(0)
+		l := modelrig.Must(s.Net.Host(virtual.Host(0)).Listen(fmt.Sprint(":", s.Config(0).CopyCatPort)))(t)
+		server := &http.Server{ReadHeaderTimeout: time.Second}
+		defer func() { s.ok(server.Close()) }()
+		go func() { _ = server.Serve(l) }() // until Close
+		time.Sleep(time.Minute)
+		s.promote(1, copycat.PromoteOptions{})
+		s.expect(1, "m", "k", 1)
+	}, func(_ int, c *copycat.Config) { c.TLS = secured.Clone() })
 }

@@ -22,7 +22,8 @@ func (v *View) Running(ctx context.Context, node id.Node) (despite func(error) b
 		responds <- false
 	}
 	return func(err error) bool {
-		if rpc.IsRejection(err) || errors.Is(err, transport.ErrNewerVersion) || errors.Is(err, transport.ErrStaleIncarnation) {
+		rejects := rpc.IsRejection(err) && !rpc.IsOtherProtocol(err)
+		if rejects || errors.Is(err, transport.ErrNewerVersion) || errors.Is(err, transport.ErrStaleIncarnation) {
 			return true
 		}
 		select {
