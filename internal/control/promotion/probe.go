@@ -23,31 +23,55 @@ type unusable struct {
 // probeAll returns the nodes that answer, and those that only show that they run, or whose names lead nowhere.
 func (s *Service) probeAll(ctx context.Context, nodes []id.Node) (reached []id.Node, running []unusable) {
 	type outcome struct {
-		err  error
-		runs bool
+		err              error
+		runs, unresolved bool
 	}
 	for i, o := range rpc.AskAll(ctx, probeTime, nodes, func(ctx context.Context, node id.Node) outcome {
-		runsDespite := s.Peers.Running(ctx, node)
+		runsDespite, lookupError := s.Peers.Running(ctx, node), s.lookUp(ctx, node)
 		err := s.reach(ctx, node)
-		return outcome{err, err == nil || runsDespite(err)}
+		if err == nil || runsDespite(err) {
+			return outcome{err: err, runs: true}
+		}
+		if cause := lookupError(err); cause != nil {
+			return outcome{err: cause, unresolved: true}
+		}
+		return outcome{err: err}
 	}) {
 		switch {
 		case o.err == nil:
 			reached = append(reached, nodes[i])
-		case o.runs:
-			running = append(running, unusable{Node: nodes[i], Cause: o.err.Error()})
-		case s.isUnresolved(nodes[i], o.err):
-			running = append(running, unusable{Node: nodes[i], Cause: o.err.Error(), Unresolved: true})
+		case o.runs || o.unresolved:
+			running = append(running, unusable{Node: nodes[i], Cause: o.err.Error(), Unresolved: o.unresolved})
 		}
 	}
 	return reached, running
 }
 
-// isUnresolved reports whether err is a failed lookup of a named node. A node with two ports has an IP address in gossip.
-func (s *Service) isUnresolved(node id.Node, err error) bool {
-	_, lookupFailed := errors.AsType[*net.DNSError](err)
-	recorded, _ := s.Peers.Recorded(node)
-	return lookupFailed && slices.Contains(s.Dir.Identity().NamedPeers, recorded.Transport)
+// lookUp begins to check whether a named node's name resolves. A node with two ports has an IP address in gossip.
+// The returned function takes the error of a call to the node, and returns that of a failed lookup, or nil.
+//
+// A name server that hangs fails a dial only at its deadline, and the transport's is later than that of ctx.
+// So lookUp makes a dial of its own, which ends with ctx.
+func (s *Service) lookUp(ctx context.Context, node id.Node) (failure func(error) error) {
+	if recorded, _ := s.Peers.Recorded(node); !slices.Contains(s.Dir.Identity().NamedPeers, recorded.Transport) {
+		return func(error) error { return nil }
+	}
+	dialed := make(chan error, 1)
+	go func() { dialed <- s.Transport.Introduce(ctx, node) }()
+	return func(err error) error {
+		if !isFailedLookup(err) {
+			err = <-dialed
+		}
+		if isFailedLookup(err) {
+			return err
+		}
+		return nil
+	}
+}
+
+func isFailedLookup(err error) bool {
+	_, failed := errors.AsType[*net.DNSError](err)
+	return failed
 }
 
 // reach pings a node until it answers, the connection is refused or rejected, or ctx ends. It returns the last error.
