@@ -100,9 +100,9 @@ func Size[T integer](name string, to *T, usage string) Setting {
 // thousands matches a number whose point may separate thousands, since bytes have no fractions.
 var thousands = regexp.MustCompile(`^[1-9]\d{0,2}\.\d{3}$`)
 
-// fractionOfBytes matches a number that lacks its unit, such as 1.5. From seven digits on, the number is a
+// fractionOfBytes matches a number that lacks its unit, such as 1.5. From five digits on, the number is a
 // computed count of bytes, such as 0.8 of a memory limit, and rounding it down gives what was meant.
-var fractionOfBytes = regexp.MustCompile(`^\d{0,6}\.0*[1-9]\d*\s*[bB]?$`)
+var fractionOfBytes = regexp.MustCompile(`^\d{0,4}\.0*[1-9]\d*\s*[bB]?$`)
 
 // parseUint reads Go's syntax for integers, in which a leading zero means octal.
 func parseUint(text string, bits int) (uint64, error) {
