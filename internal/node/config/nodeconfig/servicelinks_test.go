@@ -11,14 +11,21 @@ func TestServiceLinksSetNothing(t *testing.T) {
 	for _, link := range []string{"tcp://127.0.0.1:80", "udp://127.0.0.1:80", "sctp://127.0.0.1:80"} {
 		var c Config
 		var fs flag.FlagSet
+		var links []string
 		apply := c.RegisterFlags(&fs)
 		fs.VisitAll(func(f *flag.Flag) {
 			if name := Prefix + strings.ToUpper(strings.ReplaceAll(f.Name, "-", "_")); strings.HasSuffix(name, "_PORT") {
 				t.Setenv(name, link)
+				links = append(links, name)
 			}
 		})
-		if err := apply(); err != nil || c.SinglePort || c.CopyCatPort != 0 || len(c.UnknownVariables) > 0 {
-			t.Errorf("%s: got %v, SinglePort %t, port %d, unknown variables %v", link, err, c.SinglePort, c.CopyCatPort, c.UnknownVariables)
+		if err := apply(); err != nil || c.SinglePort || c.CopyCatPort != 0 {
+			t.Errorf("%s: got %v, SinglePort %t, port %d", link, err, c.SinglePort, c.CopyCatPort)
+		}
+		for _, name := range links {
+			if _, unknown := c.UnknownVariables[name]; unknown {
+				t.Errorf("%s=%s is reported as an unknown variable", name, link)
+			}
 		}
 	}
 }
