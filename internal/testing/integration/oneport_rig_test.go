@@ -179,7 +179,8 @@ func (c *proxiedCluster) commit(i int) {
 	}
 }
 
-var closedByBalancer = regexp.MustCompile(`.*msg="connection broke".*closed by the other side.*\n`)
+// closedByBalancer matches the end of a connection, which a node's reader or its writer may notice first.
+var closedByBalancer = regexp.MustCompile(`.*msg="connection broke".*(closed by the other side|connection reset by peer).*\n`)
 
 // staysQuiet runs during, and expects that no node logs anything meanwhile, or has a condition afterwards.
 // Only the idle connections that the balancer closes may be logged.

@@ -197,16 +197,17 @@ func TestIdleTimeoutOfABalancerBreaksNothing(t *testing.T) {
 		orders, err := kv.Open[uint64](t.Context(), c.Node(2), "orders")
 		noErrors(t, err)
 		c.staysQuiet(func() {
-			before := leadersAndTerms(c.Node(0))
+			before := leadersAndTerms(t, c.Node(0))
 			for _, idle := range []time.Duration{balancerIdle, balancerIdle + time.Second, 3 * time.Minute} {
 				time.Sleep(idle)
+				leadersAndTerms(t, c.Node(2))
 				began := time.Now()
 				_, err := orders.Put(t.Context(), "tea", 0)
 				if noErrors(t, err); time.Since(began) > 100*time.Millisecond {
 					t.Errorf("after %v without a write, a write took %v", idle, time.Since(began))
 				}
 			}
-			if after := leadersAndTerms(c.Node(0)); !slices.Equal(before, after) {
+			if after := leadersAndTerms(t, c.Node(0)); !slices.Equal(before, after) {
 				t.Errorf("the leaders and terms were %v, and are %v", before, after)
 			}
 		})
@@ -214,11 +215,24 @@ func TestIdleTimeoutOfABalancerBreaksNothing(t *testing.T) {
 	})
 }
 
-func leadersAndTerms(cc copycat.CopyCat) (leaders []string) {
-	for _, s := range cc.Status().Structures {
-		leaders = append(leaders, fmt.Sprint(s.ID, " ", s.Leader, " ", s.Term))
+// leadersAndTerms waits until a node names all its leaders. A closed connection makes the followers of an idle
+// structure forget theirs until its next heartbeat.
+func leadersAndTerms(t *testing.T, cc copycat.CopyCat) []string {
+	t.Helper()
+	for deadline := time.Now().Add(300 * time.Millisecond); ; time.Sleep(10 * time.Millisecond) {
+		var leaders []string
+		allNamed := true
+		for _, s := range cc.Status().Structures {
+			leaders = append(leaders, fmt.Sprint(s.ID, " ", s.Leader, " ", s.Term))
+			allNamed = allNamed && s.Leader != ""
+		}
+		if allNamed {
+			return leaders
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("a structure stays without a leader: %v", leaders)
+		}
 	}
-	return leaders
 }
 
 func TestBackupShutdownAndRestoreBehindABalancer(t *testing.T) {
