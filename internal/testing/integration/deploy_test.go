@@ -274,7 +274,9 @@ func TestIncompleteCopiesBoundTheLog(t *testing.T) {
 	t.Run("at 512 MiB", func(t *testing.T) {
 		simulateDeploy(t, 1, 4, func(d *deployment) {
 			old := runVersion(d, d.Node(0), plainVersion)
-			d.propose(old, 127, change)
+			d.propose(old, 4, change)
+			time.Sleep(time.Second) // the snapshot is requested: at most 64 MiB from before that count
+			d.propose(old, 123, change)
 			d.expectSnapshot(10*time.Minute, false)
 			d.propose(old, 1, change)
 			d.expectSnapshot(2*time.Second, true)
