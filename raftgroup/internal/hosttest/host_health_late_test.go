@@ -123,6 +123,8 @@ func TestUnhealthyAfterAStall(t *testing.T) {
 			j.propose("b", 100)
 			c.Wait(time.Minute, "more", func() bool { return j.count() == 10+100*(i+1) })
 		}
+		// The leader checks its quorum on whole seconds, and the writes take a varying time.
+		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
 		stalls := 0
 		for range 8 {
 			time.Sleep(1130 * time.Millisecond)
