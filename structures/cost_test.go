@@ -154,8 +154,10 @@ func TestChangeWakesNoOtherWaiter(t *testing.T) {
 			}
 			total()
 			change() // follows what the waiters have proposed or read
-			before := total()
+			total()
 			heap, goroutines = (liveHeap()-heap)/waiters, runtime.NumGoroutine()-goroutines
+			change() // refills the pools that the collector has emptied
+			before := total()
 			beside := allocated(change)
 			woken := total() - before
 			t.Logf("a change allocates %d bytes alone and %d beside the waiters, which take %d bytes each", alone/changes, beside/changes, heap)
