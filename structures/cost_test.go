@@ -154,11 +154,10 @@ func TestChangeWakesNoOtherWaiter(t *testing.T) {
 			}
 			total()
 			change() // follows what the waiters have proposed or read
-			total()
-			heap, goroutines = (liveHeap()-heap)/waiters, runtime.NumGoroutine()-goroutines
-			change() // refills the pools that the collector has emptied
 			before := total()
-			beside := allocated(change)
+			heap, goroutines = (liveHeap()-heap)/waiters, runtime.NumGoroutine()-goroutines
+			// The count includes the node's background work, and the first round refills the pools that liveHeap has emptied.
+			beside := min(allocated(change), allocated(change), allocated(change))
 			woken := total() - before
 			t.Logf("a change allocates %d bytes alone and %d beside the waiters, which take %d bytes each", alone/changes, beside/changes, heap)
 			if woken > 2*waiters || beside > 2*alone+waiters*changes {
