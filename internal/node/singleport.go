@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
@@ -19,17 +18,6 @@ func isName(host string) bool {
 	_, err := netip.ParseAddr(host)
 	return err != nil
 }
-
-// ownedListener closes the program's listener once. Both the transport and a start that fails close it.
-type ownedListener struct {
-	net.Listener
-	close func() error
-}
-
-func ownListener(l net.Listener) net.Listener { return &ownedListener{l, sync.OnceValue(l.Close)} }
-
-// Close implements net.Listener.
-func (l *ownedListener) Close() error { return l.close() }
 
 // lastSeen returns transport.Config.LastSeen. The program's dialer gets names only.
 func (n *Node) lastSeen(network *oneport.Port) func(id.Node) (string, bool) {
