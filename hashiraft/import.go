@@ -37,7 +37,7 @@ func Import(ctx context.Context, cc copycat.CopyCat, id *copycat.ID, snapshots r
 	}
 	meta, state, err := snapshots.Open(all[0].ID)
 	if err != nil {
-		return fmt.Errorf("open snapshot %s: %w", all[0].ID, err)
+		return fmt.Errorf("open snapshot %s: %w; ImportLog can start from an older one", all[0].ID, err)
 	}
 	defer func() { _ = state.Close() }() // it was only read
 	return ImportSnapshot(ctx, cc, id, meta, state, placement...)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -17,6 +18,8 @@ import (
 // ImportLog creates a structure from the stores of a stopped hashicorp/raft server, which it only reads. It restores the
 // newest snapshot into fsm if there is one, applies the later commands, and imports what fsm then persists. That passes
 // through a file in os.TempDir, unencrypted. fsm must be unused, and [Open] should get another one.
+//
+// If the newest snapshot is corrupt, ImportLog starts from an older one, provided that the log has all entries in between.
 //
 // A server's log may end in commands that never committed, or lack some that did. So stop all writes, and
 // then take the stores of the last leader.
@@ -70,7 +73,7 @@ func (r *replay) run(ctx context.Context, snapshots raft.SnapshotStore, logs raf
 			err = fmt.Errorf("%w: panic during the replay: %v\n%s", copycat.ErrStateMachine, p, debug.Stack())
 		}
 	}()
-	if err := r.restoreNewest(snapshots); err != nil {
+	if err := r.restoreNewest(snapshots, logs); err != nil {
 		return err
 	}
 	if err := r.applyRest(ctx, logs); err != nil {
@@ -85,17 +88,39 @@ func (r *replay) run(ctx context.Context, snapshots raft.SnapshotStore, logs raf
 	return nil
 }
 
-func (r *replay) restoreNewest(snapshots raft.SnapshotStore) error {
+// restoreNewest restores the newest snapshot that works, as a hashicorp/raft server does when it starts. Unlike that
+// server, it has no leader to catch up from. So it skips a snapshot only if the log can replace it.
+func (r *replay) restoreNewest(snapshots raft.SnapshotStore, logs raft.LogStore) error {
 	all, err := snapshots.List()
 	if err != nil {
 		return fmt.Errorf("list snapshots: %w", err)
 	}
-	if len(all) == 0 {
-		return nil
+	var failures error
+	for i, meta := range all {
+		if i > 0 && !bridges(logs, meta, all[0]) {
+			return fmt.Errorf("%w; the log does not lead there from an older snapshot, so import the stores of another server", failures)
+		}
+		if err = r.restore(snapshots, meta.ID); err == nil {
+			return nil
+		}
+		failures = errors.Join(failures, err)
 	}
-	meta, state, err := snapshots.Open(all[0].ID)
+	return failures
+}
+
+// bridges reports whether the log continues an older snapshot, and has the last entry of a newer one.
+func bridges(logs raft.LogStore, older, newer *raft.SnapshotMeta) bool {
+	if older.Index == newer.Index {
+		return true
+	}
+	var first, last raft.Log
+	return logs.GetLog(older.Index+1, &first) == nil && logs.GetLog(newer.Index, &last) == nil && last.Term == newer.Term
+}
+
+func (r *replay) restore(snapshots raft.SnapshotStore, id string) error {
+	meta, state, err := snapshots.Open(id)
 	if err != nil {
-		return fmt.Errorf("open snapshot %s: %w", all[0].ID, err)
+		return fmt.Errorf("open snapshot %s: %w", id, err)
 	}
 	defer func() { _ = state.Close() }() // it was only read
 	if err := r.fsm.Restore(io.NopCloser(state)); err != nil {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -99,4 +101,51 @@ func TestFailedImportLogLeavesNothing(t *testing.T) {
 
 	modelrig.Is(t, importing(ctx, none, one, newLedger()), nil)
 	modelrig.Equal(t, len(modelrig.Must(os.ReadDir(temp))(t)), 0)
+}
+
+func TestImportLogSkipsACorruptSnapshotOnlyIfTheLogReplacesIt(t *testing.T) {
+	ctx, cluster := modelrig.Start(t, 1)
+	logs := []*raft.Log{command(1, "k=1"), command(2, "k=2"), command(3, "k=3"), command(4, "k=4"), command(5, "k=5")}
+	overwritten := command(4, "k=never committed")
+	overwritten.Term--
+	for name, c := range map[string]struct {
+		corrupt int // of the snapshots after the entries 4 and 2
+		logs    []*raft.Log
+		want    string // "": the import fails
+	}{
+		"whole log":            {1, logs, "12345"},
+		"compacted log":        {1, logs[2:], "12345"},
+		"log begins too late":  {1, logs[3:], ""},
+		"log ends too early":   {1, logs[:3], ""},
+		"empty log":            {1, nil, ""},
+		"log of another term":  {1, []*raft.Log{logs[2], overwritten}, ""},
+		"all snapshots broken": {2, logs, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, model := t.TempDir(), newLedger()
+			snapshots := modelrig.Must(raft.NewFileSnapshotStore(dir, 2, io.Discard))(t)
+			for _, log := range logs[:4] {
+				if model.Apply(log); log.Index%2 == 0 {
+					sink := modelrig.Must(snapshots.Create(1, log.Index, log.Term, raft.Configuration{}, 1, nil))(t)
+					modelrig.Is(t, modelrig.Must(model.Snapshot())(t).Persist(sink), nil)
+				}
+			}
+			all := modelrig.Must(snapshots.List())(t)
+			for _, meta := range all[:c.corrupt] {
+				modelrig.Is(t, os.WriteFile(filepath.Join(dir, "snapshots", meta.ID, "state.bin"), []byte("?"), 0o600), nil)
+			}
+
+			id, fsm := copycat.NamedID(name), newLedger()
+			err := hashiraft.ImportLog(ctx, cluster.Nodes[0], id, snapshots, logOf(t, c.logs...), newLedger())
+			if c.want == "" {
+				if err == nil || !strings.Contains(err.Error(), all[0].ID) {
+					t.Fatalf("got %v, want an error that names the corrupt snapshot", err)
+				}
+				return
+			}
+			modelrig.Is(t, err, nil)
+			modelrig.Must(hashiraft.Open(ctx, cluster.Nodes[0], id, fsm, hashiraft.RequireImport()))(t)
+			modelrig.Equal(t, fsm.values()["k"], c.want)
+		})
+	}
 }
