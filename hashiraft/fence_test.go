@@ -156,3 +156,42 @@ func TestNobodyIsNamedWithoutAQuorum(t *testing.T) {
 		})
 	}
 }
+
+func TestRestartedLeaderNamesItselfOnlyWhenItLeadsAgain(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *servers) {
+		s.openAll()
+		s.apply(s.lead(0), "k=x")
+		time.Sleep(10 * time.Second)
+		for node := range 3 {
+			s.Kill(node)
+		}
+		modelrig.Is(t, s.Start(0), nil)
+		fsm := newLedger()
+		g := modelrig.Must(hashiraft.Open(copycat.AllowStale(s.ctx), s.Node(0), jobs, fsm, asCandidate(0)))(t)
+		named := func() raft.ServerID { _, id := g.LeaderWithID(); return id }
+		modelrig.Equal(t, fsm.values()["k"], "x") // so the copy has the old term
+		modelrig.Equal(t, named(), "")
+
+		modelrig.Is(t, s.Start(1), nil)
+		modelrig.Must(g.Lead(s.ctx))(t)
+		modelrig.Equal(t, named(), "0")
+	})
+}
+
+func TestApplyContextBoundsAHungFSM(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, s *servers) {
+		fsm := hungLedger{newLedger(), make(chan struct{})}
+		defer close(fsm.released)
+		g := modelrig.Must(hashiraft.Open(s.ctx, s.Node(0), jobs, fsm, asCandidate(0)))(t)
+		l := modelrig.Must(g.Lead(s.ctx))(t)
+		for _, apply := range []func(context.Context, raft.Log) raft.ApplyFuture{l.ApplyContext, g.ApplyContext} {
+			brief, cancel := context.WithTimeout(s.ctx, time.Second)
+			began := time.Now()
+			err := apply(brief, raft.Log{Data: []byte("k=x")}).Error()
+			cancel()
+			modelrig.Is(t, err, context.DeadlineExceeded)
+			modelrig.Is(t, err, copycat.ErrOutcomeUnknown)
+			modelrig.Equal(t, time.Since(began), time.Second)
+		}
+	})
+}

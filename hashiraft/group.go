@@ -162,7 +162,7 @@ func (g *Group) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture {
 	return g.ApplyContext(ctx, log)
 }
 
-// ApplyContext is ApplyLog with a context.
+// ApplyContext is ApplyLog with a context, which bounds the whole call, including the wait for the FSM.
 func (g *Group) ApplyContext(ctx context.Context, log raft.Log) raft.ApplyFuture {
 	result, err := g.sub.Propose(ctx, encodeChange(log))
 	for g.campaign != nil && endedWithSession(err) { // a candidate's session ends with each short outage

@@ -91,20 +91,15 @@ func (g *Group) Leader() *Leader {
 
 // LeaderWithID returns the address and the ID of the leader, as far as the local FSM has applied the log. Both are
 // empty while nobody leads, after Done, and once this node has been without a quorum for five election timeouts. Until
-// then, a node that is cut off may name a former leader. It never waits.
+// then, a node that is cut off may name a former leader. A candidate names itself only while [Group.Leader] is not nil,
+// so a handler never forwards to its own server. It never waits.
 func (g *Group) LeaderWithID() (raft.ServerAddress, raft.ServerID) {
 	t := g.machine.terms.get()
-	hasLost := g.campaign != nil && g.campaign.hasLost(t)
-	if hasLost || g.Err() != nil || g.quorum.isLost(g.sub) {
+	namesSelf := g.campaign != nil && t.leader.id == g.campaign.id // perhaps in a term from before a restart
+	if namesSelf && g.Leader() == nil || g.Err() != nil || g.quorum.isLost(g.sub) {
 		return "", ""
 	}
 	return t.leader.address, t.leader.id
-}
-
-// hasLost reports whether a term was this process's, and has ended for it.
-func (c *campaign) hasLost(t term) bool {
-	l := c.latest.Load()
-	return l != nil && l.term == t.number && !l.leads()
 }
 
 func (c *campaign) lead(ctx context.Context) (*Leader, error) {

@@ -98,12 +98,20 @@ func (l *Leader) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 
 // ApplyLog is Apply for the Data and Extensions of a log. It ignores the other fields.
 func (l *Leader) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture {
+	ctx, cancel := within(context.Background(), timeout)
+	defer cancel()
+	return l.ApplyContext(ctx, log)
+}
+
+// ApplyContext is ApplyLog with a context, which bounds the whole call, including the wait for the FSM.
+func (l *Leader) ApplyContext(ctx context.Context, log raft.Log) raft.ApplyFuture {
 	if !l.beginCommand() {
 		return future{err: raft.ErrNotLeader}
 	}
 	defer l.commands.Done()
-	ctx, cancel := within(l.inFlight, timeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer context.AfterFunc(l.inFlight, cancel)()
 	result, err := l.sub.ProposeInSession(ctx, l.session.ID(), encodeChange(log))
 	if applied, ok := result.(future); ok && err == nil {
 		return applied

@@ -76,7 +76,10 @@ func serve(ctx context.Context, cc copycat.CopyCat, address string, start func(r
 // work numbers the runs of one term.
 func work(ctx context.Context, leader *hashiraft.Leader, last int64, start func(run int64)) error {
 	for run := last + 1; ; run++ {
-		if err := leader.Apply(strconv.AppendInt(nil, run, 10), 5*time.Second).Error(); err != nil {
+		applying, cancel := context.WithTimeout(ctx, 5*time.Second) // a hung FSM then ends the term
+		err := leader.ApplyContext(applying, raft.Log{Data: strconv.AppendInt(nil, run, 10)}).Error()
+		cancel()
+		if err != nil {
 			return err
 		}
 		start(run)
