@@ -11,11 +11,10 @@ import (
 	"syscall"
 )
 
-// Files and directories are for their owner, and for a group that takes
-// backups. The umask may take more away.
+// Files and directories are for their owner alone, because other users may share the owner's group, as all do on macOS.
 const (
-	filePerm = 0o640
-	dirPerm  = 0o750
+	filePerm = 0o600
+	dirPerm  = 0o700
 )
 
 // OS is the file system of the operating system. Use it as OS{}.

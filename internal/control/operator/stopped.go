@@ -50,7 +50,7 @@ func openRecord(dir, name string) (*os.File, error) {
 		return nil, err
 	}
 	defer root.Close() // the file does not need it
-	return root.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640)
+	return root.OpenFile(name, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 }
 
 func lock(dir string) (io.Closer, error) {
