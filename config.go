@@ -72,8 +72,8 @@ type Config struct {
 	AdvertiseCopyCatPort int
 	AdvertiseGossipPort  int
 	// SinglePort makes gossip share CopyCatPort, which PeersToContact then name. No UDP is needed, and GossipPort and
-	// AdvertiseGossipPort are ignored. Other nodes dial Hostname by name, so it may lead to a balancer, or with TLS to
-	// an ingress that routes by SNI. Each node needs a Hostname or port of its own. With TLS it requires a ClusterKey,
+	// AdvertiseGossipPort are ignored. Other nodes dial Hostname by name, so it may lead to a balancer, or with a
+	// ClusterKey to an ingress that routes by SNI. Each node needs a Hostname or port of its own. With TLS it requires a ClusterKey,
 	// because certificates do not protect gossip. A running cluster can switch node by node.
 	SinglePort bool
 	// Listener, if set, accepts the connections of other nodes in place of a socket of the node's own. It implies
@@ -182,16 +182,22 @@ type Config struct {
 	// busy structures it may be noticed up to 2 s late. Default 0: never.
 	ProposalTimeout time.Duration
 
-	// ClusterKey is shared by all nodes of a cluster: 16, 24 or 32 random
-	// bytes, or none. It encrypts gossip and has nodes prove to one another that they
-	// belong. Without it, whoever reaches the ports can join.
+	// ClusterKey is the secret that all nodes of a cluster share: 16, 24 or 32 random bytes. It admits nodes, and
+	// encrypts all traffic between them. "copycat keygen" writes one to a file, which LoadCredentials reads.
+	//
+	// A node needs a key, or Insecure, unless Hostname, BindAddress and Listener are all on loopback. Otherwise
+	// NewCopyCat returns ErrConfig. On loopback, a node without a key connects only with processes of its own user,
+	// where the system can tell: see SECURITY.md.
 	ClusterKey []byte
 	// OtherClusterKeys are accepted as well, from nodes that have one of them as their
 	// ClusterKey. So the key can be changed while the cluster runs:
 	// see docs/operations/security.md.
 	OtherClusterKeys [][]byte
-	// TLS, if set, encrypts the traffic between nodes, but not gossip (see
-	// ClusterKey). It serves both sides: it needs a certificate, RootCAs to check
+	// Insecure lets a node without a ClusterKey use any address, and admit any user. Anyone who reaches its ports
+	// can then join, and read, change or delete all data. It has no effect on a node that has a key.
+	Insecure bool
+	// TLS, if set, adds certificates to the ClusterKey, which it does not replace: gossip needs
+	// the key. It serves both sides: it needs a certificate, RootCAs to check
 	// that of the node connected to (for its Hostname, unless ServerName is set). The node that
 	// connects is checked against ClientCAs, or else RootCAs: see SECURITY.md. It is
 	// cloned. All nodes of a cluster have it, or none, except while SecurityMode switches it on. Certificates are checked when a connection

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -11,16 +12,37 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
 // clusterConfig is the README's configuration for three machines.
-func clusterConfig(address string) *copycat.Config {
+func clusterConfig(address string) (*copycat.Config, error) {
 	config := copycat.DefaultConfig()
 	config.Hostname = address // this machine's, such as "10.0.0.1"
 	config.PeersToContact = []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}
 	config.BootstrapExpect = 3
-	return config
+	err := config.LoadCredentials(copycat.CredentialFiles{ClusterKey: "cluster.key"})
+	return config, err
+}
+
+// withKeyFile moves the test to a directory that holds a cluster.key, as copycat keygen writes it.
+func withKeyFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("cluster.key", []byte(strings.Repeat("5a", 32)+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// mustStart returns a check that a sample would start on real machines. A simulation would not demand its key.
+func mustStart(t *testing.T) func(*copycat.Config, error) *copycat.Config {
+	return func(sample *copycat.Config, err error) *copycat.Config {
+		t.Helper()
+		if err := errors.Join(err, (*nodeconfig.Config)(sample).CheckExposure(sample.Hostname)); err != nil {
+			t.Fatal(err)
+		}
+		return sample
+	}
 }
 
 // inSimulation replaces a sample's addresses with those of the simulated machines, and silences its log.
@@ -35,8 +57,8 @@ func inSimulation(sample *copycat.Config, addresses []string) *copycat.Config {
 }
 
 func TestReadmeConfigurationFormsACluster(t *testing.T) {
-	t.Parallel()
-	addresses, configured := clusterConfig("").PeersToContact, 0
+	withKeyFile(t)
+	addresses, configured := mustStart(t)(clusterConfig("")).PeersToContact, 0
 	copycattest.Simulate(t, len(addresses), func(t *testing.T, c *copycattest.Simulation) {
 		for node := range addresses {
 			if s := c.Node(node).Status(); s.ClusterID != c.Node(0).Status().ClusterID || len(s.Nodes) != len(addresses) {
@@ -44,7 +66,7 @@ func TestReadmeConfigurationFormsACluster(t *testing.T) {
 			}
 		}
 	}, func(c *copycat.Config) {
-		*c = *inSimulation(clusterConfig(addresses[configured]), addresses)
+		*c = *inSimulation(mustStart(t)(clusterConfig(addresses[configured])), addresses)
 		configured++
 	})
 }

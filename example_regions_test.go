@@ -15,7 +15,7 @@ import (
 
 // This file compiles and runs the code of docs/operations/regions.md.
 
-func regionConfig(region, address string) *copycat.Config {
+func regionConfig(region, address string) (*copycat.Config, error) {
 	cfg := copycat.DefaultConfig()
 	cfg.CopyCatDataDir = "/var/lib/orders"
 	cfg.Hostname = address  // such as "10.1.0.1"
@@ -24,7 +24,8 @@ func regionConfig(region, address string) *copycat.Config {
 	cfg.PeersToContact = []string{"10.1.0.1", "10.2.0.1", "10.3.0.1", "10.4.0.1", "10.5.0.1"}
 	cfg.BootstrapExpect = 5
 	cfg.Logger = slog.Default()
-	return cfg
+	err := cfg.LoadCredentials(copycat.CredentialFiles{ClusterKey: "cluster.key"})
+	return cfg, err
 }
 
 func openOrders(ctx context.Context, cc copycat.CopyCat) (*kv.Map[int], error) {
@@ -46,13 +47,13 @@ func moveOrdersHere(ctx context.Context, cc copycat.CopyCat) error {
 // TestFiveRegions plays the page's table of events, in virtual time.
 func TestFiveRegions(t *testing.T) {
 	long.Medium(t)
-	t.Parallel()
+	withKeyFile(t)
 	const virginia, ohio, tokyo = 0, 1, 4
 	regions := []string{"virginia", "ohio", "oregon", "ireland", "tokyo"}
 	milliseconds := [][]time.Duration{{}, {12}, {65, 50}, {70, 80, 120}, {150, 135, 100, 200}}
-	addresses, configured := regionConfig("", "").PeersToContact, 0
+	addresses, configured := mustStart(t)(regionConfig("", "")).PeersToContact, 0
 	configure := func(c *copycat.Config) {
-		*c = *inSimulation(regionConfig(regions[configured], addresses[configured]), addresses)
+		*c = *inSimulation(mustStart(t)(regionConfig(regions[configured], addresses[configured])), addresses)
 		configured++
 	}
 	copycattest.Simulate(t, len(regions), func(t *testing.T, c *copycattest.Simulation) {

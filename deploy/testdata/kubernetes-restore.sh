@@ -4,7 +4,7 @@ copycat keygen certs/pods/cluster.key
 cp -r certs/pods volumes/secrets
 
 machine old 10.0.2.1
-on old "" copycat serve -dir old -host 10.0.2.1 &
+on old "" copycat serve -dir old -host 10.0.2.1 -cluster-key-file certs/pods/cluster.key &
 old=$!
 await copycat create old map orders
 copycat put old orders key value

@@ -52,6 +52,8 @@ type Node struct {
 	Credentials credentialFiles
 	// SinglePort is Config.SinglePort of its next processes, after release 0.12.
 	SinglePort bool
+	// SecurityMode is Config.SecurityMode of its next processes, after release 0.13.
+	SecurityMode string
 	// JoinTimeout is Config.JoinTimeout of its next processes. Default one minute.
 	JoinTimeout time.Duration
 	ID          string // NodeID of the last process that started
@@ -225,7 +227,7 @@ func (n *Node) TryStart() error {
 	n.process = p
 	q := startRequest{
 		Hostname: n.front.ip, BindAddress: n.back.ip, CopyCatPort: int(n.front.copycat), GossipPort: int(n.front.gossip),
-		DataDir: n.Dir, DataCenter: n.DataCenter, NonVoting: n.NonVoting, Credentials: n.Credentials, SinglePort: n.SinglePort,
+		DataDir: n.Dir, DataCenter: n.DataCenter, NonVoting: n.NonVoting, Credentials: n.Credentials, SinglePort: n.SinglePort, SecurityMode: n.SecurityMode,
 		JoinTimeout: cmp.Or(n.JoinTimeout, time.Minute).String(), SnapshotEntries: r.opt.SnapshotEntries,
 		ReplaceAfter: r.opt.ReplaceAfter, History: r.historyFile(n.Number, p.number), Stalls: r.stallsFile(n.Number, p.number), Node: n.Number, Process: p.number,
 	}

@@ -33,6 +33,7 @@ type startRequest struct {
 	NonVoting       bool            `json:",omitempty"` // releases before 0.7 lack it
 	Credentials     credentialFiles `json:",omitzero"`  // releases before 0.11 lack it
 	SinglePort      bool            `json:",omitempty"` // releases up to 0.12 lack it
+	SecurityMode    string          `json:",omitempty"` // releases up to 0.13 lack it
 	JoinTimeout     string
 	ReplaceAfter    string // empty: the default
 	SnapshotEntries uint64

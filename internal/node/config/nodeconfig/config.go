@@ -57,6 +57,7 @@ type Config struct {
 	ProposalTimeout      time.Duration
 	ClusterKey           []byte
 	OtherClusterKeys     [][]byte
+	Insecure             bool
 	TLS                  *tls.Config
 	SecurityMode         security.Mode
 	CredentialOrigin     *security.Origin

@@ -102,6 +102,7 @@ func (v *flagValues) settings() []setting.Setting {
 		setting.Duration("proposal-timeout", &v.ProposalTimeout, "`time` after which uncommitted proposals are canceled; 0 disables it"),
 		{Name: "cluster-key", Secret: true, File: &v.files.ClusterKey, Parse: v.parseKey, Usage: "shared `key` in hex or base64"},
 		{Name: "other-cluster-keys", Secret: true, List: true, File: &v.files.OtherClusterKeys, Parse: v.parseOtherKeys, Usage: "further accepted `keys`, separated by commas or white space"},
+		setting.Bool("insecure", &v.Insecure, "start without a cluster key, so that anyone who reaches the ports can read and change all data"),
 		setting.Path("tls-dir", &v.files.TLSDir, "`directory` with tls.crt, tls.key and ca.crt, for mutual TLS"),
 		setting.Path("tls-cert", &v.files.TLSCert, "PEM `file` with this node's certificate"),
 		setting.Path("tls-key", &v.files.TLSKey, "PEM `file` with this node's private key"),

@@ -1,5 +1,8 @@
 {{$page := "README.md"}}
 in_clone {{doc $page "go run ./examples/distmap"}}
+keygen='{{doc $page "keygen"}}'
+in_clone ${keygen/cluster.key/$top/cluster.key}
+test -s cluster.key
 {{/* The program keeps its data in the working directory, so it runs here instead of in the clone. */}}
 for want in 'meow ' 'meow meow '; do
 	test "$(GOFLAGS="${GOFLAGS-} '-exec=env -C $PWD'" in_clone {{doc $page "examples/hello"}})" = "$want"
