@@ -40,3 +40,13 @@ start_a >>out
 await exceeds a b "$(count b b)"
 await exceeds b a "$before"
 {{doc $page "kill $a"}}
+unset COPYCAT_PEERS COPYCAT_BOOTSTRAP_EXPECT
+
+keygen='{{doc $page "keygen"}}'
+eval "${keygen/..\/copycat/$ROOT}"
+first='{{doc $page "-name one"}}'
+for i in 1 2 3; do
+	ip address add 10.0.0.$i dev lo
+	${first/one -host 10.0.0.1/m$i -dir m$i -host 10.0.0.$i} >>out &
+done
+for node in m1 m2 m3; do await exceeds $node m1 0; done
