@@ -19,6 +19,7 @@ import (
 type serveOptions struct {
 	config *copycat.Config
 	http   string // empty: no HTTP server
+	probes string // likewise
 	stay   bool
 
 	startArchive func(copycat.CopyCat) error
@@ -39,13 +40,18 @@ func serve(ctx context.Context, t *task) (err error) {
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)
 
-	var web adminServer
-	if o.http != "" { // first, so that a taken port does not cost the cluster a join and a failure
-		if err := web.listen(o.http, o.config.Logger); err != nil {
-			return fmt.Errorf("-http: %w", err)
-		}
-		defer func() { err = errors.Join(err, web.close()) }()
+	// First, so that a taken port does not cost the cluster a join and a failure.
+	var web adminHandler
+	page, err := listenHTTP("-http", o.http, &web, o.config.Logger)
+	if err != nil {
+		return err
 	}
+	defer func() { err = errors.Join(err, page.close()) }()
+	probes, err := listenHTTP("-probes", o.probes, onlyProbes(&web), o.config.Logger)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, probes.close()) }()
 	cc, err := copycat.NewCopyCatContext(ctx, o.config)
 	switch {
 	case errors.Is(err, context.Canceled):
@@ -66,7 +72,7 @@ func serve(ctx context.Context, t *task) (err error) {
 		return err
 	}
 	defer web.detach()
-	if _, err := fmt.Fprintln(t.out, readyLine(cc.Status(), web.url)); err != nil {
+	if _, err := fmt.Fprintln(t.out, readyLine(cc.Status(), page.url, probes.url)); err != nil {
 		return err
 	}
 	for events := cc.Events(1).C; events != nil || o.stay; {
@@ -75,8 +81,10 @@ func serve(ctx context.Context, t *task) (err error) {
 			return nil
 		case <-hangup:
 			o.reload(cc)
-		case <-web.ended:
+		case <-page.ended:
 			return nil // close reports why
+		case <-probes.ended:
+			return nil
 		case _, running := <-events:
 			if !running { // only copycat leave shuts the node down
 				web.detach()
@@ -96,6 +104,10 @@ func parseServe(flags *flag.FlagSet, args []string) (*serveOptions, error) {
 			o.http, err = httpAddress(text)
 			return err
 		}},
+		{Name: "probes", Usage: "`[host:]port` for /livez and /readyz alone, which show no names or addresses", Parse: func(text string) (err error) {
+			o.probes, err = httpAddress(text)
+			return err
+		}},
 		setting.Bool("stay", &o.stay, "after copycat leave, idle until a signal, so that a supervisor does not restart the node"),
 	})
 	o.startArchive = archive.RegisterFlags(flags, openStore)
@@ -111,10 +123,13 @@ func parseServe(flags *flag.FlagSet, args []string) (*serveOptions, error) {
 	return o, nil
 }
 
-func readyLine(s copycat.Status, url string) string {
+func readyLine(s copycat.Status, page, probes string) string {
 	line := fmt.Sprintf("ready id=%s cluster=%s gossip=%s copycat=%s", s.NodeID, s.ClusterID, s.GossipAddress, s.CopyCatAddress)
-	if url != "" {
-		line += " http=" + url
+	if page != "" {
+		line += " http=" + page
+	}
+	if probes != "" {
+		line += " probes=" + probes
 	}
 	return line
 }

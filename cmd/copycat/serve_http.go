@@ -17,7 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/admin"
 )
 
-// httpAddress completes the value of -http. Other machines get access only if it names a host.
+// httpAddress completes the value of -http or -probes. Other machines get access only if it names a host.
 func httpAddress(text string) (string, error) {
 	address := strings.TrimSuffix(strings.TrimPrefix(strings.TrimSpace(text), "http://"), "/")
 	if address == "" {
@@ -33,36 +33,13 @@ func httpAddress(text string) (string, error) {
 	return net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port), nil
 }
 
-// adminServer serves admin.Handler while a node is attached. Before and after, the process is live
+// adminHandler serves admin.Handler while a node is attached. Before and after, the process is live
 // but not ready.
-type adminServer struct {
-	url     string
+type adminHandler struct {
 	handler atomic.Pointer[http.Handler]
-	server  *http.Server
-	ended   chan struct{} // closed once err is set; nil without listen
-	err     error
 }
 
-func (a *adminServer) listen(address string, log *slog.Logger) error {
-	listener, err := net.Listen("tcp", address)
-	if err != nil {
-		return err
-	}
-	a.url, a.ended = "http://"+listener.Addr().String(), make(chan struct{})
-	a.server = &http.Server{
-		Handler: a, ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute,
-		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
-	}
-	go func() {
-		defer close(a.ended)
-		if err := a.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			a.err = fmt.Errorf("-http: %w", err)
-		}
-	}()
-	return nil
-}
-
-func (a *adminServer) attach(cc copycat.CopyCat) error {
+func (a *adminHandler) attach(cc copycat.CopyCat) error {
 	h, err := withProcessMetrics(admin.Handler(cc))
 	if err != nil {
 		return fmt.Errorf("process metrics: %w", err)
@@ -71,9 +48,9 @@ func (a *adminServer) attach(cc copycat.CopyCat) error {
 	return nil
 }
 
-func (a *adminServer) detach() { a.handler.Store(nil) }
+func (a *adminHandler) detach() { a.handler.Store(nil) }
 
-func (a *adminServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (a *adminHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if h := a.handler.Load(); h != nil {
 		if len(r.URL.Path) > 1 { // the handler would take a mistyped probe such as /healthz/ for the page's prefix
 			r = r.Clone(r.Context())
@@ -85,13 +62,55 @@ func (a *adminServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (a *adminServer) close() error {
+// onlyProbes hides all routes of an adminHandler that show the cluster's layout.
+func onlyProbes(h http.Handler) http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("/livez", h)
+	mux.Handle("/readyz", h)
+	return mux
+}
+
+// httpServer serves one flag's address. Its zero value serves nothing, and never ends.
+type httpServer struct {
+	url    string
+	server *http.Server
+	ended  chan struct{} // closed once err is set
+	err    error
+}
+
+// listenHTTP serves h at the address, unless that is empty. Its errors begin with the flag's name.
+func listenHTTP(flagName, address string, h http.Handler, log *slog.Logger) (*httpServer, error) {
+	if address == "" {
+		return new(httpServer), nil
+	}
+	listener, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", flagName, err)
+	}
+	s := &httpServer{url: "http://" + listener.Addr().String(), ended: make(chan struct{})}
+	s.server = &http.Server{
+		Handler: h, ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute,
+		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
+	}
+	go func() {
+		defer close(s.ended)
+		if err := s.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
+			s.err = fmt.Errorf("%s: %w", flagName, err)
+		}
+	}()
+	return s, nil
+}
+
+func (s *httpServer) close() error {
+	if s.server == nil {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	err := a.server.Shutdown(ctx)
+	err := s.server.Shutdown(ctx)
 	if err != nil {
-		err = a.server.Close()
+		err = s.server.Close()
 	}
-	<-a.ended
-	return errors.Join(err, a.err)
+	<-s.ended
+	return errors.Join(err, s.err)
 }

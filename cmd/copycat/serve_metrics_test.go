@@ -12,7 +12,7 @@ import (
 
 func TestServeAddsProcessMetrics(t *testing.T) {
 	t.Parallel()
-	var web adminServer
+	var web adminHandler
 	noError(t, web.attach(start(t, config(t, "berlin"))))
 	ask := func(method, path string) string {
 		answer := httptest.NewRecorder()

@@ -80,6 +80,25 @@ func TestServeFiveCommands(t *testing.T) {
 	c.nodes["b"].stop(t, os.Interrupt)
 }
 
+func TestProbesPortShowsNothingElse(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	p := serveCluster(t).serve(t, "a", "-probes", "0")
+	probes := &process{ready: map[string]string{"http": p.ready["probes"]}}
+	for _, path := range []string{"/livez", "/readyz"} {
+		pollUntil(t, path+" succeeds", func() bool { return probes.httpStatus(t, path) == http.StatusOK })
+	}
+	for _, path := range []string{"/", "/status.json", "/metrics", "/readyz/", "/readyz/metrics", "/readyz/../metrics", "/readyz%2fmetrics"} {
+		if got := probes.httpStatus(t, path); got != http.StatusNotFound {
+			t.Errorf("%s got %d", path, got)
+		}
+	}
+	if got := p.httpStatus(t, "/metrics"); got != http.StatusOK {
+		t.Errorf("the other port answers /metrics with %d", got)
+	}
+	p.stop(t, syscall.SIGTERM)
+}
+
 func TestServeStaysAfterLeave(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
