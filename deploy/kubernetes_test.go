@@ -106,3 +106,14 @@ func TestScriptNeedsAContext(t *testing.T) {
 		}
 	}
 }
+
+// A NetworkPolicy cannot be the default protection, because many network plugins ignore it.
+func TestPodsServeTheirLayoutOnLoopback(t *testing.T) {
+	for _, file := range []string{"copycat.yaml", "app.yaml"} {
+		command, err := pod(file, "pod", "command")
+		must(t, err)
+		if strings.Contains(command, "'-http'") || !strings.Contains(command, "'COPYCAT_HTTP=127.0.0.1:") {
+			t.Errorf("%s: other pods may reach the status page of: %s", file, command)
+		}
+	}
+}

@@ -37,7 +37,7 @@ spec:
             - -ec
             - export COPYCAT_HOST="$(echo "$POD_IP" | sed 's/[.:]/-/g').$NAMESPACE.pod.cluster.local"; exec "$@"
             - sh
-          args: [copycat, serve, -http, "0.0.0.0:8080"]
+          args: [copycat, serve, -probes, "0.0.0.0:8080"]
           env:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
@@ -48,6 +48,8 @@ spec:
             - {name: COPYCAT_DIR, value: /var/lib/copycat}
             - {name: COPYCAT_TLS_DIR, value: /etc/copycat}
             - {name: COPYCAT_CLUSTER_KEY_FILE, value: /etc/copycat/cluster.key}
+            # The status page and metrics have no login. For Prometheus, see "Monitoring" in the manual.
+            - {name: COPYCAT_HTTP, value: "127.0.0.1:8081"}
             - {name: COPYCAT_JOIN_TIMEOUT, value: 2m}
             # To make the zone the data center, see "Zones" in the manual, and add:
             # - {name: COPYCAT_DC, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
@@ -56,6 +58,7 @@ spec:
             - {name: gossip-tcp, containerPort: 12983}
             - {name: gossip-udp, containerPort: 12983, protocol: UDP}
             - {name: http, containerPort: 8080}
+            - {name: metrics, containerPort: 8081}
           volumeMounts:
             - {name: data, mountPath: /var/lib/copycat}
             - {name: app-secrets, mountPath: /etc/copycat, readOnly: true}

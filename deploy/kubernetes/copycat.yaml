@@ -11,7 +11,7 @@ spec:
     - {name: raft, port: 11983}
     - {name: gossip-tcp, port: 12983}
     - {name: gossip-udp, port: 12983, protocol: UDP}
-    - {name: http, port: 8080}
+    - {name: metrics, port: 8081}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -61,7 +61,7 @@ spec:
       containers:
         - name: copycat
           image: copycat:local
-          command: [copycat, serve, -stay, -http, "0.0.0.0:8080"]
+          command: [copycat, serve, -stay, -probes, "0.0.0.0:8080"]
           env:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: COPYCAT_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -74,6 +74,8 @@ spec:
             - {name: COPYCAT_DIR, value: /var/lib/copycat}
             - {name: COPYCAT_TLS_DIR, value: /etc/copycat}
             - {name: COPYCAT_CLUSTER_KEY_FILE, value: /etc/copycat/cluster.key}
+            # The status page and metrics have no login. For Prometheus, see "Monitoring" in the manual.
+            - {name: COPYCAT_HTTP, value: "127.0.0.1:8081"}
             - {name: COPYCAT_JOIN_TIMEOUT, value: 2m}
             - {name: COPYCAT_REPLACE_AFTER, value: 10m} # longer than a pod needs to move
             # To make the zone the data center, see "Zones" in the manual, and add:
@@ -84,7 +86,8 @@ spec:
             - {name: raft, containerPort: 11983}
             - {name: gossip-tcp, containerPort: 12983}
             - {name: gossip-udp, containerPort: 12983, protocol: UDP}
-            - {name: http, containerPort: 8080}
+            - {name: probes, containerPort: 8080}
+            - {name: metrics, containerPort: 8081}
           volumeMounts:
             - {name: data, mountPath: /var/lib/copycat}
             - {name: secrets, mountPath: /etc/copycat, readOnly: true}

@@ -9,21 +9,31 @@ cp -r certs/pods volumes/secrets
 cp -r certs/app volumes/app-secrets
 chmod 0440 volumes/*secrets/*
 
+metrics() { on "$1" "" curl -fsS 127.0.0.1:8081/metrics; }
+# hides_layout POD: fails if another pod reads the status page's data or the metrics.
+hides_layout() {
+	for url in "$1":{8080,8081}/{status.json,metrics}; do
+		if on job "" curl -fs "$url"; then return 1; fi
+	done
+}
+
 {{pod "copycat.yaml" "copycat-0" "command"}} &
 first=$!
 {{pod "copycat.yaml" "copycat-1" "command"}} &
 {{pod "copycat.yaml" "copycat-2" "command"}} &
 await {{pod "copycat.yaml" "copycat-2" "liveness"}}
-await has_metric 'copycat_nodes_alive 3' curl -fsS copycat-0:8080/metrics
+await has_metric 'copycat_nodes_alive 3' metrics copycat-0
 await {{pod "copycat.yaml" "copycat-0" "startup"}}
 await {{pod "copycat.yaml" "copycat-1" "startup"}}
 await {{pod "copycat.yaml" "copycat-2" "startup"}}
 await {{pod "copycat.yaml" "copycat-2" "readiness"}}
+hides_layout copycat-2
 
 # A non-voting pod joins under a name that a storage node's credentials can dial.
 {{pod "app.yaml" "app" "command"}} &
 app=$!
 await {{pod "app.yaml" "app" "readiness"}}
+hides_layout app
 name=10-0-3-1.prod.pod.cluster.local:11983
 status=$(on job secrets:/etc/copycat:ro copycat status -json -tls-dir /etc/copycat -cluster-key-file /etc/copycat/cluster.key $name)
 [[ $status == *"$name"* && $status != *certificate_* ]]
@@ -33,10 +43,10 @@ stop $app
 stop $first
 {{pod "backup.yaml" "job" "command"}}
 copycat restore -verify volumes/backups-job/*.backup
-curl -fsS copycat-1:8080/metrics | grep '^copycat_backup_last_success_timestamp_seconds [1-9]'
+metrics copycat-1 | grep '^copycat_backup_last_success_timestamp_seconds [1-9]'
 
 # The first pod takes over from its former self after the loss of its volume, long before ReplaceAfter.
 rm -r volumes/data-copycat-0
 {{pod "copycat.yaml" "copycat-0" "command"}} &
-await has_metric 'copycat_nodes_alive 3' curl -fsS copycat-0:8080/metrics
+await has_metric 'copycat_nodes_alive 3' metrics copycat-0
 await {{pod "copycat.yaml" "copycat-0" "startup"}}
