@@ -57,11 +57,26 @@ func (g goroutine) computes() bool {
 	return g.state == "running" || g.state == "runnable" || strings.HasPrefix(g.state, "GC ") || g.state == "preempted"
 }
 
+// standardRoots are the first elements of the standard library's import paths, and the runtime's frame "panic". A path
+// without a dot proves nothing, because a user's module may be called "ticks".
+var standardRoots = strings.Fields(`archive bufio bytes cmp compress container context crypto database debug embed encoding
+	errors expvar flag fmt go hash html image index internal io iter log maps math mime net os panic path plugin reflect regexp
+	runtime slices sort strconv strings structs sync syscall testing text time unicode unique vendor weak`)
+
+// isStandard reports whether a function, as a stack names it, belongs to the standard library.
+func isStandard(function string) bool {
+	root, _, nested := strings.Cut(function, "/")
+	if !nested {
+		root, _, _ = strings.Cut(root, ".")
+	}
+	return slices.Contains(standardRoots, root)
+}
+
 // caller returns the innermost function outside the standard library, and its position.
 func (g goroutine) caller() (function, position string) {
 	for _, call := range callPattern.FindAllStringSubmatch(g.stack, -1) {
 		function, position = call[1], call[2]
-		if root, _, nested := strings.Cut(function, "/"); nested && strings.Contains(root, ".") {
+		if !isStandard(function) {
 			break
 		}
 	}
