@@ -18,6 +18,7 @@ import (
 
 // enterCluster finds the cluster, or starts one. held says that the node must first ask the other site about promotions.
 func (n *Node) enterCluster(self datadir.Identity, held bool) (err error) {
+	defer n.warnWhileWaiting()()
 	switch {
 	case !self.Cluster.IsZero():
 		n.peers.Gossip().Found(self.Cluster)

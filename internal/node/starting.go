@@ -1,5 +1,16 @@
 package node
 
+import (
+	"context"
+	"time"
+)
+
+// A start that waits for other nodes logs a warning after startPatience, and again after each startReminder.
+const (
+	startPatience = 10 * time.Second
+	startReminder = time.Minute
+)
+
 // The stages of a start that need no details. Each is a clause that copycat status and copycat wait show.
 const (
 	stageReading   = "it is reading its data directory"
@@ -17,3 +28,20 @@ func (n *Node) setStageWithoutCluster(awaited string) {
 
 // Stage says what the node's start is doing or waiting for. It is empty once the node has started.
 func (n *Node) Stage() string { return *n.stage.Load() }
+
+// warnWhileWaiting logs the stage of a long wait, until stop is called. Some waits have no limit, and the program
+// is blocked in NewCopyCat meanwhile, so it cannot ask.
+func (n *Node) warnWhileWaiting() (stop func()) {
+	ctx, stop := context.WithCancel(n.ctx)
+	n.running.Go(func() {
+		for pause := startPatience; ; pause = startReminder {
+			select {
+			case <-time.After(pause):
+				n.log.Warn("the node has not started yet", "because", n.Stage())
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return stop
+}
