@@ -94,7 +94,7 @@ type Node struct {
 	Leaders    int         `json:"leaders"`
 	Millis     float64     `json:"rtt_ms,omitempty"`        // from Cluster.SeenFrom
 	Level      *uint32     `json:"feature_level,omitempty"` // the last known one
-	Version    string      `json:"version,omitempty"`       // of the module, if the node has reported it
+	Version    string      `json:"version,omitempty"`       // the release, if the node has reported it; up to 0.13, the module's version
 	Vitals
 }
 

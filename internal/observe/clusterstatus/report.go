@@ -38,7 +38,7 @@ type Report struct {
 	CatalogIndex uint64
 	Labels       []Label
 	HasKeys      bool   // the node's release sets Replica.Keys
-	Version      string // of the module; empty from an earlier release
+	Version      string // see Node.Version; empty from an earlier release
 	Vitals       Vitals
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/observe/health"
+	"github.com/copycat-replication/copycat/internal/sys/release"
 	"github.com/copycat-replication/copycat/internal/text/redact"
 	"github.com/copycat-replication/copycat/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -29,7 +30,7 @@ func (v *Surveyor) report(ctx context.Context) *clusterstatus.Report {
 		conditions[i].Cause = withoutProgramText(c.Cause, v.NameOf)
 	}
 	r := &clusterstatus.Report{Conditions: clusterstatus.Condense(v.Dir.Identity().NodeID, health.Wire(conditions)), Events: v.Events.Events()}
-	r.HasKeys, r.Version = true, moduleVersion()
+	r.HasKeys, r.Version = true, release.Number
 	r.Vitals = v.Vitals()
 	r.Cataloged, r.CatalogIndex = v.Catalog.LocalIDs()
 	for s, l := range v.Names.Known() {

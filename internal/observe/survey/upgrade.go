@@ -1,29 +1,11 @@
 package survey
 
 import (
-	"runtime/debug"
-	"strings"
-	"sync"
-
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 )
-
-const module = "github.com/copycat-replication/copycat"
-
-// moduleVersion returns the version of CopyCat that the Go toolchain has recorded in this program.
-var moduleVersion = sync.OnceValue(func() string {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		for _, m := range append([]*debug.Module{&info.Main}, info.Deps...) {
-			if m.Path == module && m.Replace == nil && strings.HasPrefix(m.Version, "v") {
-				return m.Version
-			}
-		}
-	}
-	return "(devel)"
-})
 
 // levelOf returns a node's last known feature level, or nil.
 func levelOf(o gossip.Node) *uint32 {
