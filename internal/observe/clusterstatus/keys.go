@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/dustin/go-humanize/english"
 )
 
 // maxKeyExamples bounds the structures that a KeyUse names.
@@ -98,7 +100,7 @@ func neededKeys(structures []Structure, nodes []Node) *Keys {
 	case silent >= 0 && len(uses)+unknown > 0:
 		k.Unknown = "node " + UniqueNames(nodes).Of(nodes[silent].ID) + " does not answer"
 	case unknown > 0:
-		k.Unknown = fmt.Sprintf("%d structures have no running replica on a node whose release reports keys", unknown)
+		k.Unknown = english.Plural(unknown, "structure has", "structures have") + " no running replica on a node whose release reports keys"
 	}
 	return k
 }

@@ -20,7 +20,7 @@ const stalledAfter = 2 * time.Second
 func (f *Facts) storageConditions() []Condition {
 	found, faults, loss := f.writeConditions(), f.LogFaults, f.LogLoss
 	if faults.LostEntries > 0 {
-		loss = fmt.Errorf("%d log entries of %d replicas are unreadable", faults.LostEntries, faults.LostGroups)
+		loss = fmt.Errorf("log entries are unreadable (entries: %d, replicas: %d)", faults.LostEntries, faults.LostGroups)
 	}
 	if loss != nil {
 		found = append(found, Condition{

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
@@ -120,7 +122,8 @@ func downVoters(groups iter.Seq[*raftgroup.GroupStatus], alive map[id.Node]bool)
 		}
 		found = append(found, Condition{
 			Kind: condition.VoterDown, Severity: criticalIf(i.atRisk > 0), Peer: node.String(),
-			Cause:  fmt.Errorf("%w: node %s %s; it votes in %d groups here, of which %d cannot lose another voter", fault.ErrUnderReplicated, node, state, i.groups, i.atRisk),
+			Cause: fmt.Errorf("%w: node %s %s; it votes in %s here, of which %d cannot lose another voter",
+				fault.ErrUnderReplicated, node, state, english.Plural(i.groups, "group", ""), i.atRisk),
 			Remedy: "start or reconnect that node, or read its status if it runs; if it is permanently gone, first add a node to take its place, and then see copycat remove-node -h",
 		})
 	}

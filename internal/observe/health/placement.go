@@ -6,6 +6,8 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/internal/fault"
@@ -48,8 +50,8 @@ func misplaced(groups iter.Seq[*raftgroup.GroupStatus], nodes []placement.Node) 
 		g := blocked[0]
 		found = append(found, Condition{
 			Kind: condition.GrowthBlocked, Severity: condition.Warning,
-			Cause: fmt.Errorf("%w: %d structures led here lack voters although enough nodes are alive; %s: %s",
-				fault.ErrUnderReplicated, len(blocked), g.Group.Structure, cmp.Or(g.Waits, "no reason is known yet")),
+			Cause: fmt.Errorf("%w: %s voters although enough nodes are alive; %s: %s",
+				fault.ErrUnderReplicated, english.Plural(len(blocked), "structure led here lacks", "structures led here lack"), g.Group.Structure, cmp.Or(g.Waits, "no reason is known yet")),
 			Remedy: "check the conditions, free disk space and connections of the other nodes",
 		})
 	}
@@ -57,8 +59,9 @@ func misplaced(groups iter.Seq[*raftgroup.GroupStatus], nodes []placement.Node) 
 		g := unmatched[0]
 		found = append(found, Condition{
 			Kind: condition.UnknownDataCenter, Severity: condition.Warning,
-			Cause: fmt.Errorf("%w: %d structures led here name a data center without a live voting node; %s names %q, and the data centers are %q",
-				catalog.ErrNoNodes, len(unmatched), g.Group.Structure, unknownDataCenters(g.Options, names), names),
+			Cause: fmt.Errorf("%w: %s a data center without a live voting node; %s names %q, and the data centers are %q",
+				catalog.ErrNoNodes, english.Plural(len(unmatched), "structure led here names", "structures led here name"),
+				g.Group.Structure, unknownDataCenters(g.Options, names), names),
 			Remedy: "start or undrain a node there, or correct the name with AlterDataStructure, or for the catalog with copycat primary",
 		})
 	}

@@ -30,7 +30,7 @@ func TestDownVotersAreCriticalWithoutMargin(t *testing.T) {
 			t.Errorf("got %v, want one %s with %q", got, want, cause)
 		}
 	}
-	check(condition.Warning, "is down; it votes in 1 groups here, of which 0", group(5))
+	check(condition.Warning, "is down; it votes in 1 group here, of which 0", group(5))
 	check(condition.Critical, "2 groups here, of which 1", group(5), group(3))
 	alive[id.Node{1}] = true
 	if got := downVoters(slices.Values([]*raftgroup.GroupStatus{group(3)}), alive); len(got) != 0 {

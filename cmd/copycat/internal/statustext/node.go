@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/majority"
@@ -73,7 +75,7 @@ func printIdentity(out *display.Printer, s nodestatus.Status, labels nodeLabels)
 		out.Row("archive", fmt.Sprintf("%.0fs behind, written by %s", s.Archive.Lag, labels.of(cmp.Or(s.Archive.Archiver, "no node"))))
 	}
 	if s.Leaving {
-		out.Row("leaving", fmt.Sprintf("%d replicas are still here", len(s.Structures)))
+		out.Row("leaving", english.Plural(len(s.Structures), "replica is", "replicas are")+" still here")
 	}
 	if s.Leaving && s.LeaveWaits != "" {
 		out.Row("leaving", labels.shorten(s.LeaveWaits))

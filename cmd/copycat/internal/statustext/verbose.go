@@ -35,7 +35,7 @@ func printStatus(out *display.Printer, s nodestatus.Status) {
 		out.Line("archive  %.0fs behind, written by %s", s.Archive.Lag, cmp.Or(display.Printable(s.Archive.Archiver), "no node"))
 	}
 	if s.Leaving {
-		out.Line("leaving  %d replicas are still here", len(s.Structures))
+		out.Line("leaving  %s still here", english.Plural(len(s.Structures), "replica is", "replicas are"))
 		if s.LeaveWaits != "" {
 			out.Line("leaving  %s", display.Printable(s.LeaveWaits))
 		}
@@ -279,7 +279,10 @@ func printStructure(out *display.Printer, g nodestatus.Structure, alive int) {
 // leader knows the latter: elsewhere it says where to look.
 func health(g nodestatus.Structure, m nodestatus.Member) string {
 	text := ""
+	isAliveInGossip := m.Missing > 0 && m.ReplacedIn == 0 && !m.Lost // the leader has started no countdown
 	switch {
+	case !m.Alive && isAliveInGossip: // the node has not answered this command
+		return fmt.Sprintf("silent for %s: its replacement waits until gossip has declared the node down", seconds(m.Missing))
 	case !m.Alive && m.Missing == 0 && g.Leader == "":
 		return "DEAD; it cannot be replaced without a leader"
 	case !m.Alive && m.Missing == 0 && g.Role != "leader":

@@ -124,6 +124,7 @@ func TestHealth(t *testing.T) {
 		{nodestatus.Member{Missing: 26, ReplacedIn: 33.2}, "DEAD, removed in 34 s"},
 		{nodestatus.Member{Voter: true, Missing: 70, Lost: true, Fate: "it is being replaced"}, "DEAD, lost: it is being replaced"},
 		{nodestatus.Member{Alive: true, Voter: true, Missing: 6.5, Fate: "its node is alive, so it is not replaced"}, "silent for 7 s: its node is alive, so it is not replaced"},
+		{nodestatus.Member{Voter: true, Missing: 6.5, Fate: "its node is alive, so it is not replaced"}, "silent for 7 s: its replacement waits until gossip has declared the node down"},
 		{nodestatus.Member{Alive: true, Voter: true, Missing: 6.5, Lost: true, Fate: "it is being replaced"}, "silent for 7 s, lost: it is being replaced"},
 	} {
 		if got := health(leads, c.m); got != c.want {

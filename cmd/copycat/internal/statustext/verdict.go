@@ -172,10 +172,10 @@ func findings(c clusterstatus.Cluster) string {
 		all = append(all, english.PluralWord(len(sites), "data center", "")+" "+someOf(sites)+" unreachable")
 	}
 	if c.Totals.Unavailable > 0 {
-		all = append(all, fmt.Sprintf("%d of %d structures unavailable", c.Totals.Unavailable, c.Totals.Structures))
+		all = append(all, fmt.Sprintf("%d of %s unavailable", c.Totals.Unavailable, english.Plural(c.Totals.Structures, "structure", "")))
 	}
 	if c.Totals.Degraded > 0 {
-		all = append(all, fmt.Sprintf("%d of %d structures degraded", c.Totals.Degraded, c.Totals.Structures))
+		all = append(all, fmt.Sprintf("%d of %s degraded", c.Totals.Degraded, english.Plural(c.Totals.Structures, "structure", "")))
 	}
 	for _, n := range c.Nodes {
 		if n.State == clusterstatus.Unreachable && c.Cause == nil {
