@@ -8,37 +8,59 @@ const PAGE_SIZE = 15;
 const pageURL = location.origin + location.pathname;
 let query = new URLSearchParams(location.search);
 let shown; // the status on display
+let withheld; // what stands in place of its verdict while that may be outdated
 let timer;
 let generation = 0; // only the answer to the latest request is shown
+
+const isLive = () => byId("live").checked && !document.hidden;
 
 async function fetchStatus() {
   const parameters = new URLSearchParams(query);
   parameters.set("limit", PAGE_SIZE);
   const response = await fetch(`${pageURL.replace(/\/$/, "")}/status.json?${parameters}`, { signal: AbortSignal.timeout(TIMEOUT_MS) });
-  if (!response.ok) throw new Error(`${response.status}: ${(await response.text()).trim().slice(0, 200)}`);
-  return response.json();
+  if (response.ok) return response.json();
+  const message = (await response.text()).trim().slice(0, 200);
+  const [name] = message.split(" "); // the node's refusal of a parameter begins with its name
+  if (response.status !== 400 || !query.has(name)) throw new Error(`${response.status}: ${message}`);
+  query.delete(name);
+  byId("ignored").append(visible(`The page ignores a parameter of its URL: ${message}. `));
+  byId("ignored").hidden = false;
+  return fetchStatus();
 }
 
 async function refresh() {
   const mine = generation;
   const result = await fetchStatus().catch((error) => error);
   if (mine !== generation) return;
-  if (byId("live").checked && !document.hidden) schedule(REFRESH_MS);
+  if (isLive()) schedule(REFRESH_MS);
 
   const failed = result instanceof Error;
   byId("offline").hidden = !failed;
   byId("main").classList.toggle("stale", failed);
   if (failed) {
-    document.title = "No status · CopyCat";
-    show("offline", `No status from this page's node (${result.message}). `,
-      shown && `The data below is from ${clock(shown.at)}. The other nodes may still be running.`);
+    withheld = "No status";
+    show("offline", `No status from this page's node (${result.message}). The other nodes may still be running.`);
   } else if (result.offset > 0 && result.structures.length === 0) {
-    select("offset", 0); // the list has shrunk
+    return select("offset", 0); // the list has shrunk
   } else {
     shown = result;
+    withheld = isLive() ? "" : "Paused";
     byId("main").hidden = false;
-    render(shown, query);
   }
+  draw();
+}
+
+function draw() {
+  if (shown) render(shown, query);
+  if (withheld) showNoVerdict(withheld, shown);
+}
+
+// pauseOrResume leaves the verdict withheld until a new status has arrived.
+function pauseOrResume() {
+  if (isLive()) return schedule(0);
+  cancel();
+  withheld = "Paused";
+  draw();
 }
 
 function cancel() {
@@ -53,6 +75,8 @@ function schedule(delay) {
 
 // select sets or clears one parameter. Any but the offset returns to the first page.
 function select(name, value, delay = 0) {
+  show("ignored");
+  byId("ignored").hidden = true;
   query.delete("offset");
   if (value) query.set(name, value);
   else query.delete(name);
@@ -80,10 +104,8 @@ byId("search").addEventListener("input", ({ target }) => select("q", target.valu
 byId("problems").addEventListener("change", ({ target }) => select("problems", Number(target.checked)));
 byId("previous").addEventListener("click", () => select("offset", Math.max(shown.offset - PAGE_SIZE, 0)));
 byId("next").addEventListener("click", () => select("offset", shown.offset + PAGE_SIZE));
-byId("live").addEventListener("change", ({ target }) => target.checked ? schedule(0) : cancel());
-document.addEventListener("visibilitychange", () => {
-  if (byId("live").checked && !document.hidden) schedule(0);
-});
-phone.addEventListener("change", () => shown && render(shown, query));
+byId("live").addEventListener("change", pauseOrResume);
+document.addEventListener("visibilitychange", pauseOrResume);
+phone.addEventListener("change", draw);
 showControls();
 schedule(0);

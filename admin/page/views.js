@@ -56,6 +56,12 @@ function showSummary(status, label) {
     total("Last backup", lastBackup ? `${span(Date.parse(status.at) - lastBackup)} ago` : "none"));
 }
 
+// showNoVerdict replaces the verdict of a page that gets no updates. last is the status on display, if there is one.
+function showNoVerdict(reason, last) {
+  document.title = `${reason} · CopyCat`;
+  show("verdict", html("strong", { class: "info" }, reason), last && html("p", { class: "muted" }, `The data below is from ${clock(last.at)}.`));
+}
+
 // span rounds a number of milliseconds down to one unit.
 function span(ms) {
   const [unit, length] = [["d", 864e5], ["h", 36e5], ["min", 6e4]].find(([, length]) => ms >= length) ?? ["s", 1e3];
@@ -177,23 +183,22 @@ function eventRow(event, label, status) {
 }
 
 function showStructures(status, query, label) {
-  const { structures, offset, matched, nodes } = status;
+  const { structures, offset, matched } = status;
   const filter = (name, describe) => query.get(name) &&
     html("button", { class: "badge info", name, value: "", title: "Remove this filter" }, `${describe(query.get(name))} ×`);
   const end = offset + structures.length;
   show("filters", filter("depends_on", (dc) => `depends on ${dc}`), filter("node", (id) => `on ${label(id)}`),
     filter("key", (key) => `needs key ${key}`));
-  const severalVote = nodes.filter((node) => !node.non_voting).length > 1;
-  show("structures", structures.map((structure) => structureRow(structure, status, label, severalVote)));
+  show("structures", structures.map((structure) => structureRow(structure, status, label)));
   show("range", matched ? `${number(offset + 1)}–${number(end)} of ${number(matched)}` : "No structure matches.");
   byId("previous").disabled = offset === 0;
   byId("next").disabled = end >= matched;
 }
 
-function structureRow(s, status, label, severalVote) {
+function structureRow(s, status, label) {
   const members = [...s.members].sort((a, b) => !a.voter - !b.voter || label(a.node).localeCompare(label(b.node)));
   const whole = s.store ?? s;
-  const oneVoter = severalVote && !s.inferred && members.filter((member) => member.voter).length === 1;
+  const oneVoter = status.page.one_voter.includes(s.id);
   const state = oneVoter && whole.state === "available" ? "one voter" : whole.state;
   const name = s.catalog || s.name ? html("strong", { title: s.id }, s.name ?? "The catalog") : html("code", {}, s.id);
   // The cause at the top of the page says why a quorum is lost.

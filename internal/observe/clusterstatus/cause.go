@@ -22,13 +22,16 @@ type Cause struct {
 	Remedy string `json:"remedy"`
 }
 
-// downNodes returns the Cause for the voting nodes that are down, or nil.
-func downNodes(nodes []Node, quorumLost bool) *Cause {
-	var stopped, succeeded, displaced []Node
+// downNodes returns the Cause for the voting nodes that are down, or nil. isVacated reports whether a node is known to
+// have no replicas left. Without a quorum that is in doubt, because the other side of a partition may know more.
+func downNodes(nodes []Node, quorumLost bool, isVacated func(Node) bool) *Cause {
+	var stopped, vacated, succeeded, displaced []Node
 	names := UniqueNames(nodes)
 	for _, n := range nodes {
 		switch {
 		case n.State != Unreachable || !n.IsDown():
+		case !quorumLost && isVacated(n):
+			vacated = append(vacated, n)
 		case n.HasSuccessor(nodes):
 			succeeded = append(succeeded, n)
 		case n.isDisplaced(nodes):
@@ -37,11 +40,14 @@ func downNodes(nodes []Node, quorumLost bool) *Cause {
 			stopped = append(stopped, n)
 		}
 	}
-	if len(stopped)+len(succeeded)+len(displaced) == 0 {
+	if len(stopped)+len(vacated)+len(succeeded)+len(displaced) == 0 {
 		return nil
 	}
 	c := new(Cause)
-	for _, part := range []Cause{stoppedNodes(stopped, names, quorumLost), changedDirectories(succeeded, quorumLost), displacedNodes(displaced, names, quorumLost)} {
+	for _, part := range []Cause{
+		stoppedNodes(stopped, names, quorumLost), vacatedNodes(vacated, names),
+		changedDirectories(succeeded, quorumLost), displacedNodes(displaced, names, quorumLost),
+	} {
 		c.Text, c.Remedy = strings.TrimSpace(c.Text+" "+part.Text), strings.TrimSpace(c.Remedy+" "+part.Remedy)
 	}
 	if quorumLost {
@@ -74,6 +80,27 @@ func stoppedNodes(stopped []Node, names NodeNames, quorumLost bool) Cause {
 		c.Remedy += " If a node is permanently gone, first add a new node to replace it, and then run copycat remove-node."
 	}
 	return c
+}
+
+// vacatedNodes describes the nodes that are down and have no replicas, if there are any.
+func vacatedNodes(vacated []Node, names NodeNames) Cause {
+	var labels []string
+	for _, n := range vacated {
+		labels = append(labels, names.inMessage(n.ID))
+	}
+	switch len(vacated) {
+	case 0:
+		return Cause{}
+	case 1:
+		return Cause{
+			Text:   "Node " + labels[0] + " is stopped or cut off, and no structure has a replica on it.",
+			Remedy: "Start or reconnect it. If it is permanently gone, only one step is left: " + removeCommands(vacated),
+		}
+	}
+	return Cause{
+		Text:   fmt.Sprintf("%d nodes are stopped or cut off, and no structure has a replica on them: %s.", len(labels), firstOf(labels, ", ")),
+		Remedy: "Start or reconnect them. For each that is permanently gone, only one step is left: " + removeCommands(vacated),
+	}
 }
 
 // firstOf joins the first maxNamedNodes items.

@@ -11,10 +11,11 @@ import (
 type PageStatus struct {
 	Cluster
 	Page struct {
-		CatalogID    string `json:"catalog_id"`
-		Consequences []int  `json:"consequences"`      // the indexes of the conditions that follow from the cause
-		Primary      string `json:"primary,omitempty"` // as the nodes spell it
-		Standby      string `json:"standby,omitempty"`
+		CatalogID    string   `json:"catalog_id"`
+		Consequences []int    `json:"consequences"`      // the indexes of the conditions that follow from the cause
+		OneVoter     []string `json:"one_voter"`         // the IDs of the listed structures that have one voter, although several nodes may vote
+		Primary      string   `json:"primary,omitempty"` // as the nodes spell it
+		Standby      string   `json:"standby,omitempty"`
 	} `json:"page"`
 }
 
@@ -24,7 +25,13 @@ func (c Cluster) ForPage(q Query, namedID func(string) *id.Structure) PageStatus
 	if i := slices.IndexFunc(c.Structures, func(s Structure) bool { return s.Catalog }); i >= 0 {
 		status.Page.CatalogID = c.Structures[i].ID
 	}
-	status.Page.Consequences = []int{}
+	status.Page.Consequences, status.Page.OneVoter = []int{}, []string{}
+	severalVote := c.severalVote()
+	for _, s := range status.Structures {
+		if severalVote && s.hasOneVoter() {
+			status.Page.OneVoter = append(status.Page.OneVoter, s.ID)
+		}
+	}
 	outage := FindOutage(c.Nodes, c.Conditions)
 	for i, condition := range c.Conditions {
 		if outage.Explains(condition) {

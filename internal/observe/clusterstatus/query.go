@@ -19,15 +19,15 @@ const defaultLimit, maxLimit = 50, 1000
 
 // Query selects a page of structures. Its filters combine.
 type Query struct {
-	Text          string // a part of a name or of an ID, or "catalog"
+	Text          string // a part of a name, a kind or an ID; the catalog's name is "The catalog"
 	Node          string // has a replica on the node with this ID or name
 	DependsOn     string // would stop without this data center
 	Key           uint32 // needs this key, or may
-	Problems      bool   // is not Available
+	Problems      bool   // the page marks its row
 	Offset, Limit int
 }
 
-// ParseQuery reads the query string of a URL.
+// ParseQuery reads the query string of a URL. The error about a parameter begins with its name, which the page reads.
 func ParseQuery(raw string) (Query, error) {
 	v, err := url.ParseQuery(raw)
 	number := func(name string, fallback, most int) int {
@@ -70,9 +70,12 @@ func (c Cluster) Select(q Query, namedID func(string) *id.Structure) Cluster {
 	}
 	c.Structures, c.Matched, c.Offset = []Structure{}, 0, q.Offset
 	var upper []byte
+	severalVote := c.severalVote()
 	for _, s := range all {
-		found := s.ID == named || strings.Contains(s.ID, part) || containsUpper(s.Name, part, &upper) || s.Catalog && part == "CATALOG"
-		if found && q.admits(s) {
+		byID := s.ID == named || strings.Contains(s.ID, part)
+		byName := containsUpper(s.Name, part, &upper) || s.Catalog && strings.Contains("THE CATALOG", part)
+		found := byID || byName || containsUpper(s.Kind, part, &upper)
+		if found && q.admits(s, severalVote) {
 			if c.Matched++; c.Matched > q.Offset && len(c.Structures) < q.Limit {
 				c.Structures = append(c.Structures, s)
 			}
@@ -91,8 +94,27 @@ func containsUpper(name, part string, buffer *[]byte) bool {
 	return bytes.Contains(upper, []byte(part))
 }
 
-func (q Query) admits(s Structure) bool {
-	return (!q.Problems || s.Whole().State != Available) &&
+// severalVote reports whether more than one node may vote, so that a structure with one voter deserves a warning.
+func (c Cluster) severalVote() bool {
+	voting := 0
+	for _, n := range c.Nodes {
+		if !n.NonVoting {
+			voting++
+		}
+	}
+	return voting > 1
+}
+
+func (s Structure) hasOneVoter() bool { return !s.Inferred && countVoters(s.Members) == 1 }
+
+// hasProblem reports whether the page marks the structure's row.
+func (s Structure) hasProblem(severalVote bool) bool {
+	memberDown := slices.ContainsFunc(s.Members, func(m Member) bool { return m.Down })
+	return s.Whole().State != Available || severalVote && s.hasOneVoter() || memberDown || s.StandbyMissing
+}
+
+func (q Query) admits(s Structure, severalVote bool) bool {
+	return (!q.Problems || s.hasProblem(severalVote)) &&
 		(q.Key == 0 || s.KeysUnknown || slices.Contains(s.Keys, q.Key)) &&
 		(q.Node == "" || slices.ContainsFunc(s.Members, func(m Member) bool { return m.Node == q.Node })) &&
 		(q.DependsOn == "" || slices.ContainsFunc(s.DependsOn, func(dc string) bool { return placement.SameDataCenter(dc, q.DependsOn) }))

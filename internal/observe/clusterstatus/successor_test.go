@@ -1,6 +1,7 @@
 package clusterstatus
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -81,5 +82,28 @@ func TestReplacedNodeIsListedButNotBlamed(t *testing.T) {
 	}})
 	if len(c.Nodes) != 2 || !c.Nodes[1].IsDown() || c.Nodes[1].State != Offline || c.Cause != nil {
 		t.Errorf("the nodes are %+v, and the cause is %+v", c.Nodes, c.Cause)
+	}
+}
+
+func TestNodeWithoutReplicasNeedsOnlyItsRemoval(t *testing.T) {
+	const remove, add = "copycat remove-node -node gone DIR", "add a new node"
+	for name, test := range map[string]struct {
+		voters      string
+		down        []string
+		says, omits string
+	}{
+		"its replicas have moved": {"a1 b1 c1", []string{"gone"}, remove, add},
+		"two of them":             {"a1 b1 c1", []string{"gone", "too"}, remove + " or copycat remove-node -node too DIR", add},
+		"it still votes":          {"a1 b1 gone", []string{"gone"}, add, remove},
+		"no quorum":               {"a1 b1 c1", []string{"gone", "b1", "c1"}, "copycat recover", "remove-node"},
+	} {
+		s := survey(test.voters, "", "")
+		for _, node := range test.down {
+			s.Peers = slices.DeleteFunc(s.Peers, func(p Peer) bool { return p.Node.ID == node })
+			s.Peers = append(s.Peers, Peer{Node: Node{ID: node, Address: node + ":1"}, Err: ErrDown})
+		}
+		if cause := Merge(s).Cause; cause == nil || !strings.Contains(cause.Remedy, test.says) || strings.Contains(cause.Remedy, test.omits) {
+			t.Errorf("%s: the cause is %+v, want a remedy with %q and without %q", name, cause, test.says, test.omits)
+		}
 	}
 }
