@@ -32,15 +32,26 @@ var (
 // deadline. If ctx ends first, the error says what is missing, and a recorded removal continues. A removed node that
 // returns is admitted again.
 //
-// It is safe to repeat the call. A name means the node of that name that is down, or else a former voting node
-// that has had the name. It never means the replacement of that node: use the ID to remove a replacement that has failed too.
+// A name means the node of that name that is down. If none is down and one runs, the call fails with ErrNodeAlive, also
+// after it has removed a former node of that name: see [RemoveFormerNode]. Otherwise it is safe to repeat the call.
+// Use the ID to remove a replacement that has failed too.
 //
 // It refuses with [ErrNodeAlive], [ErrUnknownNode] or [ErrAmbiguousNode]. Other errors are ErrClosed, and
 // errors.ErrUnsupported if cc did not come from NewCopyCat.
 func RemoveNode(ctx context.Context, cc CopyCat, nameOrID string) error {
+	return removeNode(ctx, cc, nameOrID, removal.Present)
+}
+
+// RemoveFormerNode is [RemoveNode] for a machine that has a new disk, as copycat remove-node -former. It also succeeds
+// if the voting node that had the name is gone already, and the node that has it now runs. That node stays a member.
+func RemoveFormerNode(ctx context.Context, cc CopyCat, nameOrID string) error {
+	return removeNode(ctx, cc, nameOrID, removal.Former)
+}
+
+func removeNode(ctx context.Context, cc CopyCat, nameOrID string, meant removal.Meaning) error {
 	n, err := node.Of(cc)
 	if err == nil {
-		err = n.RemoveNode(ctx, nameOrID)
+		err = n.RemoveNode(ctx, nameOrID, meant)
 	}
 	if err != nil {
 		return fmt.Errorf("remove a node: %w", err)

@@ -103,8 +103,10 @@ func TestRemoveNodeNeverTakesTheReplacement(t *testing.T) {
 		s.Wipe(2)
 		modelrig.Is(s, s.Start(2), nil)
 		time.Sleep(gossipNotices)
+		_ = s.remove(s.Node(3), "cid", nil)
 		for _, via := range []int{3, 0, 2} {
-			_ = s.remove(s.Node(via), "cid", nil)
+			_ = s.remove(s.Node(via), "cid", copycat.ErrNodeAlive) // nil would pass for the removal of the node that runs
+			modelrig.Is(s, copycat.RemoveFormerNode(s.Context(), s.Node(via), "cid"), nil)
 		}
 		s.expectVoters(3, former)
 
@@ -133,7 +135,7 @@ func TestRemoveNodeThatGossipHasForgotten(t *testing.T) {
 		modelrig.Is(s, s.Start(2), nil)
 		time.Sleep(40 * time.Minute)
 		_ = s.remove(s.Node(0), former, nil)
-		_ = s.remove(s.Node(1), "cid", nil)
+		modelrig.Is(s, copycat.RemoveFormerNode(s.Context(), s.Node(1), "cid"), nil)
 		s.expectVoters(3, former)
 	})
 }

@@ -76,7 +76,8 @@ func TestCommandGolden(t *testing.T) {
 		"/status": goldenStatus(), "/cluster": goldenCluster(), "/status.json": goldenCluster(), "/health": lacks,
 		"/holdings":          nodestatus.Holdings{Record: nodestatus.Record{Birth: 7, Recovery: 2, Follows: 3}, Nodes: []nodestatus.Holding{{NodeID: "a"}, {NodeID: "b", Error: "silent"}}},
 		"/resolve/structure": nodestatus.Named{ID: structure, Name: "a&b c", Kind: "kv"}, "/resolve/node": nodestatus.Named{ID: node},
-		"/forget": struct{}{}, "/leave": struct{}{}, "/removal": nodestatus.Removal{}, "/move-leader": struct{}{},
+		"/resolve/removal": nodestatus.RemovalTarget{Node: id.Node{15: 1}},
+		"/forget":          struct{}{}, "/leave": struct{}{}, "/removal": nodestatus.Removal{}, "/move-leader": struct{}{},
 		"/alter": struct{}{}, // like release 0.10, this node has no route for a list of data centers
 	}
 	var mu sync.Mutex
@@ -101,11 +102,11 @@ func TestCommandGolden(t *testing.T) {
 	for _, typed := range []string{
 		"status DIR", "status -verbose DIR", "status -json -check DIR", "status URL", "status -verbose URL", "status -json URL", "ls DIR", "ls -ids DIR", "ls -json DIR", "wait DIR",
 		"forget -structure a&b+c DIR", "forget -structure a&b+c -yes DIR", "leave DIR", "leave -yes -timeout 90.0005s DIR",
-		"remove-node -node a&b DIR", "remove-node -node a&b -yes DIR", "remove-node -node RUNNING -yes DIR", "move-leader DIR orders a", "primary DIR", "nodes DIR",
+		"remove-node -node a&b DIR", "remove-node -node a&b -yes DIR", "move-leader DIR orders a", "primary DIR", "nodes DIR",
 		"alter -voters 3 DIR orders", "alter -voters 3 -allow-unknown -voters-in a,b DIR orders", "alter -voters-near DIR orders",
 	} {
 		var out strings.Builder
-		code := run(t.Context(), strings.Fields(strings.NewReplacer("DIR", dir, "URL", page.URL, "RUNNING", "a\x1b").Replace(typed)), strings.NewReader(""), &out, &out)
+		code := run(t.Context(), strings.Fields(strings.NewReplacer("DIR", dir, "URL", page.URL).Replace(typed)), strings.NewReader(""), &out, &out)
 		mu.Lock()
 		fmt.Fprintf(&all, "$ copycat %s\n%s%sexit %d\n\n", typed, strings.Join(requests, ""), strings.ReplaceAll(out.String(), dir, "DIR"), code)
 		requests = nil

@@ -40,11 +40,13 @@ func TestRemoveNodeTakesTheNameOfTheNodeThatIsDown(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		c.expect(0, "removed node "+lost, "remove-node", "-yes", "-node", "cid", "DIR")
 		c.on(2).expect(0, "", "wait", "-timeout", "30s")
-		c.expect(0, "nothing is left to remove of node "+lost, "remove-node", "-node", "cid", "DIR")
+		c.expect(1, "If you mean node "+lost, "remove-node", "-yes", "-node", "cid", "DIR")
+		c.expect(0, "nothing is left to remove of node "+lost, "remove-node", "-former", "-node", "cid", "DIR")
 		c.expect(1, "the node is alive", "remove-node", "-yes", "-node", "bob", "DIR")
 		c.Crash(2)
 		time.Sleep(30 * time.Second)
 		c.expect(1, "It is the replacement of node "+lost, "remove-node", "-node", "cid", "DIR") // it is not confirmed
+		c.expect(1, "give the ID of the former node", "remove-node", "-former", "-yes", "-node", "cid", "DIR")
 	})
 }
 
@@ -152,7 +154,7 @@ func TestReplaceDisksInTurn(t *testing.T) {
 			c.Wipe(node)
 			noError(c, c.Start(node))
 			time.Sleep([]time.Duration{time.Minute, 15 * time.Second}[min(node, 1)])
-			c.on((node+1)%len(names)).expect(0, "removed node "+former, "remove-node", "-yes", "-node", name, "DIR")
+			c.on((node+1)%len(names)).expect(0, "removed node "+former, "remove-node", "-former", "-yes", "-node", name, "DIR")
 			c.on(node).expect(0, "", "wait", "-timeout", "1m")
 		}
 		c.expect(0, "1", "get", "orders", "tea")

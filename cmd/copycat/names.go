@@ -4,20 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
-	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
-	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
-	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 )
 
@@ -123,55 +118,6 @@ func resolveNode(ctx context.Context, dir, text string) (id.Node, error) {
 		return node, err
 	}
 	return id.ParseNode(found.ID)
-}
-
-// resolveRemoval returns the node that remove-node means by a name or an ID.
-func resolveRemoval(ctx context.Context, dir, text string) (nodestatus.RemovalTarget, error) {
-	if node, err := id.ParseNode(strings.TrimSpace(text)); err == nil {
-		return nodestatus.RemovalTarget{Node: node}, nil
-	}
-	step, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
-	target, err := nodestatus.ResolveRemoval.Call(step, dir, text)
-	switch {
-	case errors.Is(err, errors.ErrUnsupported):
-		target.Node, err = resolveDownNode(ctx, dir, text)
-	case err == nil && target.Refusal != "":
-		err = target.Refusal
-	}
-	return target, err
-}
-
-// resolveDownNode looks a name up through a node of release 0.11 or earlier. A node that is down comes before a running one.
-func resolveDownNode(ctx context.Context, dir, text string) (id.Node, error) {
-	step, cancel := context.WithTimeout(ctx, resolveTimeout)
-	defer cancel()
-	cluster, _ := nodestatus.GetCluster.Call(step, dir, struct{}{}) // resolveNode reports a node that does not answer
-	var down []string
-	for _, n := range cluster.Nodes {
-		if n.Name == text && n.IsDown() {
-			down = append(down, n.ID)
-		}
-	}
-	if len(down) == 0 { // a survey can omit a node whose successor has taken over, but gossip remembers it for a while
-		status, _ := nodestatus.Ask(step, dir)
-		nodes := statustext.GossipedNodes(status)
-		for _, n := range nodes {
-			if n.Name == text && n.HasSuccessor(nodes) {
-				down = append(down, n.ID)
-			}
-		}
-	}
-	switch len(down) {
-	case 0:
-		if slices.ContainsFunc(cluster.Nodes, func(n clusterstatus.Node) bool { return n.Name == text }) {
-			return id.Node{}, removal.NoneIsDown(text)
-		}
-		return resolveNode(ctx, dir, text)
-	case 1:
-		return id.ParseNode(down[0])
-	}
-	return id.Node{}, fmt.Errorf("%w %q: give one of the IDs %v", names.ErrAmbiguous, text, down)
 }
 
 // nameOrID is a structure's name for a table.

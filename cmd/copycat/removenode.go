@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
 )
@@ -17,6 +19,7 @@ const removalCallTimeout = 30 * time.Second
 // removeNode removes a permanently gone node from all structures.
 func removeNode(ctx context.Context, t *task) error {
 	which := t.flags.String("node", "", "`name` or ID of the node, as copycat status shows it")
+	former := t.flags.Bool("former", false, "mean the node that had the name before a new disk, and succeed if it is gone already")
 	timeout := t.flags.Duration("timeout", time.Minute, "how long to wait for the membership changes")
 	t.destructive()
 	if err := t.parseDir("-node NAME|ID [FLAGS] DIR", "Removes a node that is permanently gone, through the node that runs on DIR. Its replicas are replaced\n"+
@@ -27,7 +30,11 @@ func removeNode(ctx context.Context, t *task) error {
 	if *which == "" {
 		return errors.New("which node? -node NAME or ID")
 	}
-	target, err := resolveRemoval(ctx, t.dir, *which)
+	meant := removal.Confirmed
+	if *former {
+		meant = removal.Former
+	}
+	target, err := resolveRemoval(ctx, t.dir, *which, meant)
 	if err != nil {
 		return err
 	}
@@ -54,6 +61,20 @@ func removeNode(ctx context.Context, t *task) error {
 		_, err = fmt.Fprintf(t.out, "removed node %s\n", target.Node)
 	}
 	return err
+}
+
+// resolveRemoval returns the node that remove-node means by a name or an ID.
+func resolveRemoval(ctx context.Context, dir, text string, meant removal.Meaning) (nodestatus.RemovalTarget, error) {
+	if node, err := id.ParseNode(strings.TrimSpace(text)); err == nil {
+		return nodestatus.RemovalTarget{Node: node}, nil
+	}
+	step, cancel := context.WithTimeout(ctx, resolveTimeout)
+	defer cancel()
+	target, err := nodestatus.ResolveRemoval.Call(step, dir, text)
+	if err == nil && target.Refusal != "" {
+		err = target.Refusal
+	}
+	return target, meant.Check(text, target, err)
 }
 
 // confirmRemoval says what the removal will do, and has the user type the node's name or ID.

@@ -3,15 +3,16 @@ package node
 import (
 	"context"
 
+	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// RemoveNode implements copycat.RemoveNode.
-func (n *Node) RemoveNode(ctx context.Context, nameOrID string) error {
+// RemoveNode implements copycat.RemoveNode and copycat.RemoveFormerNode.
+func (n *Node) RemoveNode(ctx context.Context, nameOrID string, meant removal.Meaning) error {
 	if n.Closed() {
 		return raftgroup.ErrClosed
 	}
 	ctx, cancel := n.Within(ctx)
 	defer cancel()
-	return n.Explain(n.removal.ResolveAndRemove(ctx, nameOrID))
+	return n.Explain(n.removal.ResolveAndRemove(ctx, nameOrID, meant))
 }

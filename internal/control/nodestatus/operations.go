@@ -24,7 +24,7 @@ var (
 	ResolveStructure = Operation[string, Named]{"/resolve/structure", http.MethodGet, textQuery("text")}
 	// ResolveNode reads a node's name or ID.
 	ResolveNode = Operation[string, Named]{"/resolve/node", http.MethodGet, textQuery("text")}
-	// ResolveRemoval is ResolveNode for a removal, where a name means a node that is down or gone. Release 0.11 lacks it.
+	// ResolveRemoval is ResolveNode for a removal, where a name means a node that is down or gone.
 	ResolveRemoval = Operation[string, RemovalTarget]{"/resolve/removal", http.MethodGet, textQuery("text")}
 	// GetRemoval says what is left of another node. It changes nothing, and fails if that node is alive or unknown.
 	GetRemoval = Operation[string, Removal]{"/removal", http.MethodGet, textQuery("node")}
@@ -103,7 +103,8 @@ type Named struct {
 // RemovalTarget is the node that a removal means.
 type RemovalTarget struct {
 	Node id.Node `json:"node"`
-	// IsFormer says that the node has already been removed or replaced, or has left.
+	// IsFormer says that the node has already been removed or replaced, or has left. It comes with a Refusal
+	// if another node runs under its name.
 	IsFormer bool `json:"former,omitempty"`
 	// Replaces is a former node of the same name, if no node with that name runs.
 	Replaces id.Node `json:"replaces,omitzero"`

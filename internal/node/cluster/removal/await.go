@@ -6,27 +6,18 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
-	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 )
 
 // roundPause separates two rounds of a removal.
 const roundPause = 250 * time.Millisecond
 
-// ResolveAndRemove is the whole removal for a program. Nobody confirms its choice, so it refuses a name that has passed
-// to a node that is down: the call may be a repetition that coincides with a restart of the replacement.
-func (s *Service) ResolveAndRemove(ctx context.Context, nameOrID string) error {
+// ResolveAndRemove is the whole removal for a program.
+func (s *Service) ResolveAndRemove(ctx context.Context, nameOrID string, meant Meaning) error {
 	target, err := s.Resolve(ctx, nameOrID)
-	if err != nil {
+	if err := meant.Check(nameOrID, target, err); err != nil {
 		return err
 	}
-	return removeTarget(ctx, nameOrID, target, func() (nodestatus.Removal, error) { return s.Remove(ctx, target.Node.String(), true) })
-}
-
-func removeTarget(ctx context.Context, nameOrID string, target nodestatus.RemovalTarget, round func() (nodestatus.Removal, error)) error {
-	if !target.Replaces.IsZero() {
-		return fmt.Errorf("%w %q: give the ID of the former node, %s, or of its replacement, %s", names.ErrAmbiguous, nameOrID, target.Replaces, target.Node)
-	}
-	return Await(ctx, round)
+	return Await(ctx, func() (nodestatus.Removal, error) { return s.Remove(ctx, target.Node.String(), true) })
 }
 
 // Await repeats a round of a removal until nothing is left or ctx has ended. Repeating it reaches the nodes that were restarting.

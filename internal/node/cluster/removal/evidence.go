@@ -67,12 +67,8 @@ func missingEvidence(left nodestatus.Removal, answers []removalAnswer) (missing 
 	return missing
 }
 
-// includesCatalog reports whether a majority of the catalog's voters has answered. Earlier releases do not name the
-// voters. If no answer does, one node with a replica of the catalog must suffice.
+// includesCatalog reports whether a majority of the catalog's voters has answered.
 func includesCatalog(answers []removalAnswer, answered map[id.Node]bool) bool {
-	if !slices.ContainsFunc(answers, func(a removalAnswer) bool { return len(a.CatalogVoters) > 0 }) {
-		return slices.ContainsFunc(answers, func(a removalAnswer) bool { return a.holdsCatalog })
-	}
 	return slices.ContainsFunc(answers, func(a removalAnswer) bool {
 		return majority.Among(a.CatalogVoters, func(voter id.Node) bool { return answered[voter] })
 	})

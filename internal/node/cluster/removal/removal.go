@@ -70,15 +70,13 @@ type removalAnswer struct {
 	// FewestVoters is nodestatus.Removal.FewestVoters for the replicas here.
 	FewestVoters int `json:"fewest_voters,omitempty"`
 
-	// Earlier releases send none of these four.
 	CatalogVoters []id.Node        `json:"catalog_voters,omitempty"` // as the replica here knows them
 	Stalled       []stalledReplica `json:"stalled,omitempty"`        // of those in Listed
 	Led           []id.Structure   `json:"led,omitempty"`            // of removalRequest.Stalled, those that this node leads
 	Unstored      bool             `json:"unstored,omitempty"`       // the disk is too full to store the removal
 
-	from         id.Node
-	holdsCatalog bool // according to gossip
-	err          error
+	from id.Node
+	err  error
 }
 
 // Remove checks with all live nodes that a node is gone, and removes it if apply is set.
@@ -142,11 +140,9 @@ func (s *Service) askRemoval(ctx context.Context, req removalRequest) []removalA
 	if err != nil || own.Alive {
 		return []removalAnswer{own}
 	}
-	holders := s.Peers.Gossip().Holders(catalog.ID)
 	answers := rpc.AskAll(ctx, removalTimeout, s.Peers.Live(), func(ctx context.Context, peer gossip.Node) removalAnswer {
 		a, err := s.callRemoval(ctx, peer.ID, req)
 		a.from, a.err = peer.ID, err
-		a.holdsCatalog = slices.ContainsFunc(holders, func(h gossip.Holding) bool { return h.Node == peer.ID })
 		return a
 	})
 	return slices.Insert(answers, 0, own)

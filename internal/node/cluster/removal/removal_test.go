@@ -3,12 +3,16 @@ package removal
 import (
 	"context"
 	"errors"
+	"io"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
-	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+	"github.com/copycat-replication/copycat/placement"
 )
 
 // The peer sees the node alive, but the deadline cuts its answer off.
@@ -28,20 +32,6 @@ func TestRoundAppliesNothingAfterItsCheckWasCutShort(t *testing.T) {
 	}
 }
 
-func TestRepeatedCallSparesTheReplacement(t *testing.T) {
-	t.Parallel()
-	former, replacement := id.Node{1}, id.Node{2}
-	rounds := 0
-	round := func() (nodestatus.Removal, error) { rounds++; return nodestatus.Removal{}, nil }
-	err := removeTarget(t.Context(), "cid", nodestatus.RemovalTarget{Node: replacement, Replaces: former}, round)
-	if !errors.Is(err, names.ErrAmbiguous) || rounds != 0 {
-		t.Errorf("by its name: got %v after %d rounds, want a refusal", err, rounds)
-	}
-	if err := removeTarget(t.Context(), replacement.String(), nodestatus.RemovalTarget{Node: replacement}, round); err != nil || rounds != 1 {
-		t.Errorf("by its ID: got %v after %d rounds", err, rounds)
-	}
-}
-
 func TestRemovalIsCompleteOnlyOnEvidence(t *testing.T) {
 	t.Parallel()
 	type answers = []removalAnswer
@@ -56,9 +46,9 @@ func TestRemovalIsCompleteOnlyOnEvidence(t *testing.T) {
 		"a majority":                      {answers{{from: pod}, {from: a, CatalogVoters: voters}, {from: b}}, ""},
 		"a pod alone":                     {answers{{from: pod}}, cutOff},
 		"a voter alone":                   {answers{{from: a, CatalogVoters: voters}}, cutOff},
-		"a pod and one voter":             {answers{{from: pod}, {from: a, CatalogVoters: voters, holdsCatalog: true}}, cutOff},
-		"an earlier release":              {answers{{from: pod}, {from: a, holdsCatalog: true}}, ""},
-		"an earlier release's pod":        {answers{{from: pod}, {from: a}}, cutOff},
+		"a pod and one voter":             {answers{{from: pod}, {from: a, CatalogVoters: voters}}, cutOff},
+		"voters that fail":                {answers{{from: a, CatalogVoters: voters}, {from: b, err: io.EOF}}, "repeat it"},
+		"still listed":                    {answers{{from: a, CatalogVoters: voters, Listed: 1}, {from: b}}, "still list"},
 		"a full disk":                     {answers{{from: a, CatalogVoters: voters, Led: orders}, {from: b, Unstored: true, Listed: 1, Leaderless: 1, Stalled: stalled}}, ""},
 		"a full disk, and no leader says": {answers{{from: a, CatalogVoters: voters}, {from: b, Listed: 1, Leaderless: 1, Stalled: stalled}}, "have no leader"},
 		"a full disk, and more to do":     {answers{{from: a, CatalogVoters: voters, Listed: 1}, {from: b, Unstored: true}}, full},
@@ -72,6 +62,83 @@ func TestRemovalIsCompleteOnlyOnEvidence(t *testing.T) {
 		}
 		if got := unfinished(left); (got == nil) != (test.waits == "") || got != nil && !strings.Contains(got.Error(), test.waits) {
 			t.Errorf("%s: got %v, want %q", name, got, test.waits)
+		}
+	}
+}
+
+func TestRoundAppliesOnlyWhatAllNodesAllow(t *testing.T) {
+	t.Parallel()
+	type answers = []removalAnswer
+	for name, c := range map[string]struct {
+		answers        answers
+		apply, applied bool
+		err            error
+	}{
+		"down":                 {answers: answers{{}, {Known: true}, {}}, apply: true, applied: true},
+		"only a question":      {answers: answers{{Known: true}}},
+		"a peer sees it alive": {answers: answers{{Known: true}, {Alive: true}}, apply: true, err: ErrNodeAlive},
+		"nobody knows it":      {answers: answers{{}, {}}, apply: true, err: ErrUnknownNode},
+		"this node fails":      {answers: answers{{err: io.EOF}, {Known: true}}, apply: true, err: io.EOF},
+	} {
+		applied := false
+		_, err := runRound(t.Context(), func(_ context.Context, req removalRequest) []removalAnswer {
+			applied = applied || req.Apply
+			return c.answers
+		}, "gone", c.apply)
+		if applied != c.applied || !errors.Is(err, c.err) {
+			t.Errorf("%s: applied %t with %v, want %t with %v", name, applied, err, c.applied, c.err)
+		}
+	}
+}
+
+func TestAwaitEndsOnlyWhenNothingIsLeft(t *testing.T) {
+	t.Parallel()
+	type round struct {
+		listed int
+		err    error
+	}
+	for name, c := range map[string]struct {
+		rounds []round // the last one repeats
+		want   error
+	}{
+		"the third round":   {[]round{{listed: 2}, {listed: 1}, {}}, nil},
+		"a refusal":         {[]round{{err: ErrNodeAlive}}, ErrNodeAlive},
+		"the node returns":  {[]round{{listed: 1}, {err: ErrNodeAlive}}, ErrNodeAlive},
+		"it stays a member": {[]round{{listed: 1}}, context.DeadlineExceeded},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute+time.Millisecond)
+			defer cancel()
+			asked := 0
+			err := Await(ctx, func() (nodestatus.Removal, error) {
+				r := c.rounds[min(asked, len(c.rounds)-1)]
+				asked++
+				return nodestatus.Removal{Listed: r.listed}, r.err
+			})
+			if !errors.Is(err, c.want) || asked < len(c.rounds) {
+				t.Errorf("%s: got %v after %d rounds, want %v", name, err, asked, c.want)
+			}
+		})
+	}
+}
+
+func TestRemainingVoters(t *testing.T) {
+	t.Parallel()
+	voters := []id.Node{{1}, {2}, {3}}
+	survivors := []placement.Node{{ID: id.Node{1}, DataCenter: "oslo"}, {ID: id.Node{2}, DataCenter: "oslo"}}
+	for name, c := range map[string]struct {
+		gone  []id.Node
+		spare string // its data center
+		want  int
+	}{
+		"a spare node":           {voters[2:], "oslo", 3},
+		"a spare node elsewhere": {voters[2:], "rome", 1},
+		"no quorum":              {voters[1:], "oslo", 0},
+	} {
+		live := append(slices.Clone(survivors), placement.Node{ID: id.Node{4}, DataCenter: c.spare})
+		isGone := func(n id.Node) bool { return slices.Contains(c.gone, n) }
+		if got := remainingVoters(voters, isGone, live, placement.Options{PinnedDataCenters: []string{"oslo"}}); got != c.want {
+			t.Errorf("%s: %d voters, want %d", name, got, c.want)
 		}
 	}
 }

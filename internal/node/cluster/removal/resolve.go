@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
@@ -22,7 +23,7 @@ type namesakes struct {
 	former   id.Node // the last one that has departed, if any
 }
 
-// Resolve returns the node that a removal by name or ID means. It checks only a name.
+// Resolve returns the node that a removal by name or ID means. It checks only a name. Pass both results to Meaning.Check.
 func (s *Service) Resolve(ctx context.Context, text string) (nodestatus.RemovalTarget, error) {
 	if node, err := id.ParseNode(strings.TrimSpace(text)); err == nil {
 		return nodestatus.RemovalTarget{Node: node}, nil
@@ -34,7 +35,7 @@ func (s *Service) Resolve(ctx context.Context, text string) (nodestatus.RemovalT
 	if err != nil { // Survey blames the end of any context on a shutdown
 		return nodestatus.RemovalTarget{}, cmp.Or(context.Cause(ctx), err)
 	}
-	found := s.findNamesakes(text, clusterstatus.Merge(survey).Nodes)
+	found := findNamesakes(text, s.Peers.Roster.LastFormer(text), clusterstatus.Merge(survey).Nodes, s.Peers.Expected())
 	if len(found.down)+len(found.alive) == 0 && found.former.IsZero() {
 		node, err := names.ResolveNode(text, s.Peers.Expected()) // it suggests the nearest name
 		if err != nil {
@@ -45,8 +46,8 @@ func (s *Service) Resolve(ctx context.Context, text string) (nodestatus.RemovalT
 	return found.choose()
 }
 
-func (s *Service) findNamesakes(name string, surveyed []clusterstatus.Node) namesakes {
-	found := namesakes{name: name, former: s.Peers.Roster.LastFormer(name)}
+func findNamesakes(name string, former id.Node, surveyed []clusterstatus.Node, known []gossip.Node) namesakes {
+	found := namesakes{name: name, former: former}
 	for _, n := range surveyed {
 		node, _ := id.ParseNode(n.ID) // it was printed from one
 		switch {
@@ -62,7 +63,7 @@ func (s *Service) findNamesakes(name string, surveyed []clusterstatus.Node) name
 		return found
 	}
 	// A survey omits some nodes that are down and have no replicas.
-	for _, o := range s.Peers.Expected() {
+	for _, o := range known {
 		if o.Name == name && !o.Alive && !o.Left {
 			found.down = append(found.down, o.ID)
 		}
@@ -70,9 +71,11 @@ func (s *Service) findNamesakes(name string, surveyed []clusterstatus.Node) name
 	return found
 }
 
-// choose prefers the node that is down to a former one, and never chooses a node that is alive.
+// choose prefers the node that is down to a former one, and never chooses a node that is alive. If the name has passed
+// from a former node to one that runs, the caller may mean either: choose then returns the former node with a refusal.
 func (n namesakes) choose() (target nodestatus.RemovalTarget, _ error) {
 	hasFormer := !n.former.IsZero() && !slices.Contains(n.down, n.former)
+	former := nodestatus.RemovalTarget{Node: n.former, IsFormer: true}
 	switch {
 	case len(n.down) > 1:
 		return target, fmt.Errorf("%w %q: give one of the IDs %v", names.ErrAmbiguous, n.name, n.down)
@@ -84,15 +87,39 @@ func (n namesakes) choose() (target nodestatus.RemovalTarget, _ error) {
 		return target, nil
 	case len(n.alive) > 1:
 		return target, fmt.Errorf("%w %q, and for each of %v, %w; %s", names.ErrAmbiguous, n.name, n.alive, ErrNodeAlive, awaitDown)
+	case len(n.alive) == 0:
+		return former, nil
 	case hasFormer && !n.isSilent: // a silent node may have failed just now, and be the one that the caller means
-		return nodestatus.RemovalTarget{Node: n.former, IsFormer: true}, nil
+		return former, fmt.Errorf("%q: %w; %s. If you mean node %s, which had the name before and is gone, give that ID, or use -former or RemoveFormerNode",
+			n.name, ErrNodeAlive, awaitDown, n.former)
 	}
-	return target, NoneIsDown(n.name)
+	// The error does not advise stopping the node, which may be the replacement.
+	return target, fmt.Errorf("%q: %w, and no node of that name is down, so there is nothing to remove; %s", n.name, ErrNodeAlive, awaitDown)
 }
 
-// NoneIsDown is ErrNodeAlive for a name. It does not advise stopping that node, which may be the replacement.
-func NoneIsDown(name string) error {
-	return fmt.Errorf("%q: %w, and no node of that name is down, so there is nothing to remove; %s", name, ErrNodeAlive, awaitDown)
+// Meaning says which node a caller means by a name that several nodes have had.
+type Meaning int
+
+// The meanings.
+const (
+	// Confirmed is the node that is down, even if it is a replacement. An operator confirms that choice.
+	Confirmed Meaning = iota
+	// Present is the node that is down, unless it is a replacement: the call may be a repetition that coincides with
+	// a restart of the replacement.
+	Present
+	// Former is Present, or else a former node, although its replacement runs.
+	Former
+)
+
+// Check takes the results of Resolve, and returns nil if the target is the node that the caller means.
+func (m Meaning) Check(name string, target nodestatus.RemovalTarget, refusal error) error {
+	switch {
+	case m == Former && target.IsFormer:
+		return nil
+	case m != Confirmed && !target.Replaces.IsZero():
+		return fmt.Errorf("%w %q: give the ID of the former node, %s, or of its replacement, %s", names.ErrAmbiguous, name, target.Replaces, target.Node)
+	}
+	return refusal
 }
 
 const awaitDown = "if the node has just stopped, try again when copycat status shows it down"
