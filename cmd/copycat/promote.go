@@ -18,7 +18,8 @@ const promoteTimeout = 5 * time.Minute
 func promote(ctx context.Context, t *task) error {
 	var req nodestatus.PromoteRequest
 	t.flags.BoolVar(&req.DryRun, "dry-run", false, "show each structure's copy and its last write, and change nothing")
-	t.flags.BoolVar(&req.Force, "force", false, "proceed without silent nodes of this data center, without structures that have no copy here, beside two other data centers, and beside one that rejects the certificate")
+	t.flags.BoolVar(&req.Force, "force", false, "proceed without silent nodes of this data center, without structures that have no copy here, beside two other data centers, and beside one that runs but takes no calls; includes -other-site-stopped")
+	t.flags.BoolVar(&req.OtherSiteStopped, "other-site-stopped", false, "proceed although this data center cannot check that the other one is stopped, as when its names do not resolve")
 	t.destructive()
 	t.timeout, t.flags.Lookup("timeout").DefValue = promoteTimeout, promoteTimeout.String()
 	if _, err := t.parse(ctx, "", "Makes the data center of the node on DIR the primary one, after the other of two is lost. Structures continue from\n"+
@@ -27,7 +28,9 @@ func promote(ctx context.Context, t *task) error {
 		return err
 	}
 	if !req.DryRun && !t.yes {
-		plan, err := request(ctx, t, nodestatus.Promote, nodestatus.PromoteRequest{DryRun: true, Force: req.Force})
+		preview := req
+		preview.DryRun = true
+		plan, err := request(ctx, t, nodestatus.Promote, preview)
 		if err != nil {
 			return err
 		}

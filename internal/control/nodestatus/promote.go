@@ -12,8 +12,9 @@ var Promote = Operation[PromoteRequest, Promotion]{Path: "/promote"}
 
 // PromoteRequest is copycat.PromoteOptions.
 type PromoteRequest struct {
-	DryRun bool `json:"dry_run"`
-	Force  bool `json:"force"`
+	DryRun           bool `json:"dry_run"`
+	Force            bool `json:"force"`
+	OtherSiteStopped bool `json:"other_site_stopped,omitempty"`
 }
 
 // Promotion is copycat.Promotion, with the reason if it was refused.

@@ -95,7 +95,11 @@ func TestNoPromotionAfterARestartWithoutNames(t *testing.T) {
 				for primary := range 3 {
 					c.Stop(primary)
 				}
-				if _, err := copycat.Promote(t.Context(), c.Node(3), copycat.PromoteOptions{Force: ownDialer}); err != nil {
+				// Silence at the last addresses proves nothing, because the nodes may have moved.
+				if _, err := copycat.Promote(t.Context(), c.Node(3), copycat.PromoteOptions{}); !errors.Is(err, copycat.ErrPromotionRefused) {
+					t.Fatalf("Promote without names: %v", err)
+				}
+				if _, err := copycat.Promote(t.Context(), c.Node(3), copycat.PromoteOptions{OtherSiteStopped: true}); err != nil {
 					t.Fatalf("Promote beside a stopped primary: %v", err)
 				}
 			})

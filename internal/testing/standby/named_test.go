@@ -94,7 +94,7 @@ func TestNoPromotionWhileTheNameServerHangs(t *testing.T) {
 			s.refused(1, copycat.PromoteOptions{}, "n0", "does not resolve")
 		}
 		s.Crash(0)
-		s.promote(1, copycat.PromoteOptions{Force: true})
+		s.promote(1, copycat.PromoteOptions{OtherSiteStopped: true})
 		s.expect(1, "m", "k", 1)
 	}, nameNode)
 }

@@ -39,22 +39,34 @@ func TestNoPromotionBesideAPrimaryThatRejectsTheStandby(t *testing.T) {
 	t.Parallel()
 	good, foreign := ownAuthority(t), ownAuthority(t)
 	key, otherKey := bytes.Repeat([]byte{1}, 32), bytes.Repeat([]byte{2}, 32)
-	for name, spoil := range map[string]func(*copycat.Config){
-		"its certificate":         func(c *copycat.Config) { c.TLS.Certificates = foreign.Certificates },
-		"its certificate and key": func(c *copycat.Config) { c.TLS, c.ClusterKey = foreign, otherKey }, // gossip fails too
-		"a callback": func(c *copycat.Config) { // only gossip shows that the primary runs
-			c.TLS.VerifyConnection = func(tls.ConnectionState) error { return errors.New("revoked") }
-		},
+	revoke := func(c *copycat.Config) {
+		c.TLS.VerifyConnection = func(tls.ConnectionState) error { return errors.New("revoked") }
+	}
+	for name, test := range map[string]struct {
+		spoil  func(*copycat.Config)
+		keyToo bool // so that gossip fails too, and nothing shows that the primary runs
+	}{
+		"its certificate":         {func(c *copycat.Config) { c.TLS.Certificates = foreign.Certificates }, false},
+		"its certificate and key": {func(c *copycat.Config) { c.TLS = foreign }, true},
+		"a callback":              {revoke, false},
+		"a callback and its key":  {revoke, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			twoSites(t, 1, func(_ *testing.T, s sites) {
 				s.put(s.open(0, "m"), "k", 1)
 				s.settle()
 				s.Stop(1)
-				spoil(s.Config(1))
+				test.spoil(s.Config(1))
+				if test.keyToo {
+					s.Config(1).ClusterKey = otherKey
+				}
 				s.ok(s.Start(1))
 				time.Sleep(time.Minute)
-				s.refused(1, copycat.PromoteOptions{}, "n0", "runs")
+				if test.keyToo {
+					s.refused(1, copycat.PromoteOptions{}, "n0", "may be running", "-other-site-stopped")
+				} else {
+					s.refused(1, copycat.PromoteOptions{OtherSiteStopped: true}, "n0", "runs", "-force")
+				}
 				if err := copycat.RemoveNode(s.within(10*time.Second), s.Node(1), s.Node(0).Status().NodeID); err == nil {
 					s.t.Error("the standby has reported the removal of the primary's node")
 				}
@@ -73,7 +85,7 @@ func TestNoPromotionBesideAPrimaryWithoutTLS(t *testing.T) {
 		s.Stop(1)
 		s.Config(1).TLS, s.Config(1).ClusterKey = ownAuthority(t), bytes.Repeat([]byte{1}, 32)
 		s.ok(s.Start(1))
-		s.refused(1, copycat.PromoteOptions{}, "n0", "runs")
+		s.refused(1, copycat.PromoteOptions{}, "n0", "may be running")
 	})
 }
 
@@ -91,4 +103,21 @@ func TestPromotionBesideAWebServerAtTheLostPrimarysAddress(t *testing.T) {
 		s.promote(1, copycat.PromoteOptions{})
 		s.expect(1, "m", "k", 1)
 	}, func(_ int, c *copycat.Config) { c.TLS = secured.Clone() })
+}
+
+// Force would give up the stopped node's copies, so the operator must learn of that node too.
+func TestRefusalNamesADoubtAndASilentNeighbor(t *testing.T) {
+	twoSites(t, 2, func(_ *testing.T, s sites) {
+		s.put(s.open(0, "m"), "k", 1)
+		s.settle()
+		s.loseA()
+		s.Crash(3)
+		s.ForgetNames()
+		s.refused(2, copycat.PromoteOptions{}, "n0", "n1", "-other-site-stopped", "n3", "-force")
+		s.refused(2, copycat.PromoteOptions{OtherSiteStopped: true}, "n3", "-force")
+		s.ok(s.Start(3))
+		time.Sleep(time.Minute)
+		s.promote(2, copycat.PromoteOptions{OtherSiteStopped: true})
+		s.expect(2, "m", "k", 1)
+	}, nameNode)
 }

@@ -34,3 +34,6 @@ func (v *View) Running(ctx context.Context, node id.Node) (despite func(error) b
 		}
 	}
 }
+
+// Gossips reports whether a node answers a gossip ping before ctx ends.
+func (v *View) Gossips(ctx context.Context, node id.Node) bool { return v.Running(ctx, node)(nil) }

@@ -1,0 +1,82 @@
+package promotion
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/oneport"
+)
+
+// lookupTime is how long a name may take to resolve. With probeTime, it fits into the coordinator's wait for a probe.
+const lookupTime = 1500 * time.Millisecond
+
+// visitor connects to a node at its advertised address. Unlike the transport, it falls back on no other address.
+type visitor struct {
+	network *oneport.Port
+	greet   func(context.Context) error
+}
+
+// visit gives the node probeTime from the moment that its name has resolved.
+func (v visitor) visit(ctx context.Context, address string) visit {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return visit{ended: locating, err: err}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	done := make(chan visit, 1)
+	go func() { done <- v.connect(ctx, address) }()
+	if v.network.Dialer == nil { // the program's Dial may resolve names in its own way
+		if _, err := v.lookUp(ctx, host); err != nil {
+			cancel()
+			<-done
+			return visit{ended: locating, err: err}
+		}
+	}
+	defer time.AfterFunc(probeTime, cancel).Stop()
+	return <-done
+}
+
+func (v visitor) lookUp(ctx context.Context, host string) ([]netip.Addr, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookupTime)
+	defer cancel()
+	return v.network.LookUp(ctx, host)
+}
+
+// connect dials and greets the node, until ctx ends.
+func (v visitor) connect(ctx context.Context, address string) visit {
+	c, err := v.network.Dial(ctx, address)
+	if err == nil {
+		_ = c.Close() // nothing was written
+		err = v.greet(ctx)
+		return visit{ended: greeting, err: err, timedOut: ctx.Err() != nil}
+	}
+	failed := visit{ended: dialing, err: err, timedOut: ctx.Err() != nil}
+	if _, unresolved := errors.AsType[*net.DNSError](err); unresolved {
+		failed.ended = locating
+	} else if v.network.Dialer != nil && !v.isAbout(ctx, address, err) {
+		failed.ended = proxying
+	}
+	return failed
+}
+
+// isAbout reports whether an error of the program's Dial is that of a direct connection to an address. A proxy that is
+// down refuses connections too.
+func (v visitor) isAbout(ctx context.Context, address string, err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	if !ok || op.Op != "dial" {
+		return false
+	}
+	dialed, ok := op.Addr.(*net.TCPAddr)
+	host, port, _ := net.SplitHostPort(address) // visit has checked it
+	if !ok || strconv.Itoa(dialed.Port) != port {
+		return false
+	}
+	found, _ := v.lookUp(ctx, host) // without an address, the error stays a doubt
+	return slices.ContainsFunc(found, func(ip netip.Addr) bool { return dialed.IP.Equal(ip.AsSlice()) })
+}
