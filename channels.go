@@ -55,7 +55,7 @@ var errChannelsHidden = fmt.Errorf("%w: SubscribeToDataStructureWith needs a nod
 func SubscribeToDataStructureWith(ctx context.Context, cc CopyCat, id *ID, provider SnapshotProvider, opts ...SubscribeOption) (*Channels, error) {
 	local := channels.NewCopy(raftgroup.Provider(provider))
 	req := newSubscribeRequest(ctx, local.Machine())
-	req.forChannels = true
+	req.forChannels, req.config.AllowEmpty = true, channels.AllowsEmpty(raftgroup.Provider(provider))
 	if err := req.configure(opts); err != nil {
 		return nil, fmt.Errorf("structure %s: %w", id, err)
 	}

@@ -52,6 +52,8 @@ import (
 	"io"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/structure/channels"
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 // ID names a data structure: a ULID, printed as 26 characters. It is an alias of [id.Structure], with the methods
@@ -71,17 +73,17 @@ func ParseID(s string) (*ID, error) {
 // SnapshotProvider is your function whose result becomes everybody's state. It must encode your whole copy of a data
 // structure. New, restarted and lagging subscribers load its bytes, and CopyCat drops the log that they replace.
 //
-// A nil or empty result means the empty state. CopyCat prefers another running subscriber's bytes to that, but cannot
-// recognize a stub that runs alone or returns "{}". A program that keeps no copy must pass a nil provider to
-// [SubscribeToDataStructureWith]. That function also says when it calls a provider. The rest of this comment is about
-// [CopyCat.SubscribeToDataStructure].
+// CopyCat refuses a result that is empty, or the same as before any delivery, until this subscriber has returned
+// something else after changes. It asks another subscriber instead, and keeps the log if all are refused
+// ([ConditionLogNotCompacted]). Use [AllowEmpty] if your state can really be empty. A program that keeps no copy passes
+// a nil provider to [SubscribeToDataStructureWith]. That function also says when it calls a provider. The rest of this
+// comment is about [CopyCat.SubscribeToDataStructure].
 //
 // # When it is called
 //
-//   - At the start of a subscription, before anything is delivered, from a goroutine of CopyCat. This happens only while
-//     the structure has no snapshot, or an empty one. The first subscriber's result becomes the base, the state from
-//     which every subscriber starts. A base has at most 32 MiB ([ErrBaseTooLarge]). The result of a later subscriber
-//     only tells CopyCat whether that copy has state that must be replaced.
+//   - At the start of a subscription, before anything is delivered, from a goroutine of CopyCat. The first subscriber's
+//     result becomes the base, the state from which every subscriber starts. A base has at most 32 MiB ([ErrBaseTooLarge]).
+//     The result of a later subscriber only tells CopyCat what that copy holds before any change.
 //   - Inside your call of the [SnapshotConsumer], on your goroutine. Your copy then has exactly the changes before the nil.
 //
 // Calls for one subscription never overlap. If only the goroutine that reads the commit channel changes your copy,
@@ -99,6 +101,16 @@ func ParseID(s string) (*ID, error) {
 //
 // A provider that blocks stalls only its own subscription, which reports [ErrProviderSlow] after 30 s.
 type SnapshotProvider func() ([]byte, error)
+
+// AllowEmpty declares that every result of a provider is the whole state, even one that is empty or has never changed.
+// Use it for a map that can become empty, a list that is drained, or a stream that has no state. Never use it in a
+// program that ignores the changes of a structure which others keep: its snapshot would erase their data.
+//
+// Pass the result to the call that subscribes. Another function around it hides the declaration.
+// A [StateMachine] makes the same declaration by implementing [StateSizer].
+func AllowEmpty(provider SnapshotProvider) SnapshotProvider {
+	return SnapshotProvider(channels.AllowEmpty(raftgroup.Provider(provider)))
+}
 
 // SnapshotConsumer is CopyCat's function that returns the snapshot to load. A nil on the commit channel means:
 // call it once, and replace your copy with the result. An empty result is the empty state. The caller owns the bytes.

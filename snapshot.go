@@ -26,8 +26,8 @@ var (
 // for a quorum, a slow producer and slow transfers until ctx ends.
 //
 // The snapshot makes its producer's state permanent, even a wrong one, so take it before you deploy new code.
-// An incomplete copy is never forced to produce it, and neither is an empty result adopted from a subscriber that
-// has never shown any state. A failed call leaves no request that a later subscriber could serve.
+// An incomplete copy never produces it, and neither does a subscriber that has shown no state (see [AllowEmpty]).
+// A failed call leaves no request that a later subscriber could serve.
 //
 // The errors are ErrNoSnapshot, ErrReplicaAway, ErrUnknownStructure, ErrDeleted, ErrRebuilt, an *UpgradeError if
 // all subscribers or all replicas run release 0.11 or older, and errors.ErrUnsupported if cc is a wrapper or a mock.

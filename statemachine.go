@@ -53,8 +53,9 @@ type StateMachine interface {
 	// taken in any case. An error goes to the error channel, as ErrStateMachine, and another
 	// subscriber is asked.
 	//
-	// It is also called when a subscription begins, before anything else, as long as the
-	// structure has no snapshot: see SnapshotProvider. What is written then, at once, may have 32 MiB.
+	// It is also called when a subscription begins, before anything else: see SnapshotProvider.
+	// What is written then, at once, may have 32 MiB. A later snapshot that is empty, or the same as
+	// that one, is refused until the state machine has written another. StateSizer lifts that rule.
 	Capture() (write func(io.Writer) error, err error)
 
 	// Restore replaces the whole state by what a Capture has written, on this node or on
@@ -238,6 +239,7 @@ func (s *Subscription) DiskFull() error { return s.sub.DiskFull() }
 
 // StateSizer is a StateMachine that can tell its size. CopyCat then takes a snapshot as soon as the state is much
 // smaller than the stored snapshot and log. Otherwise it learns that a state has shrunk only after more writes.
+// It also declares that every snapshot is the whole state, even an empty one: see [AllowEmpty].
 type StateSizer interface {
 	// StateSize estimates how many bytes Capture would write, erring on the high side. It is called like Apply,
 	// and often: keep a running total. A negative result means unknown.

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/internal/fault/quorum"
 	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/structure/channels"
 	"github.com/copycat-replication/copycat/internal/structure/keeper"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -221,7 +222,8 @@ func (a *api) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<-
 	if provider == nil {
 		return nil, nil, nil, nil, fmt.Errorf("structure %s: %w", s, ErrNoProvider)
 	}
-	sub, err := a.subscribe(context.Background(), s, raftgroup.SubscriptionConfig{Provider: raftgroup.Provider(provider), Keyring: node.KeyringOf(a)}, raftgroup.OptionsChange{})
+	cfg := raftgroup.SubscriptionConfig{Provider: raftgroup.Provider(provider), AllowEmpty: channels.AllowsEmpty(raftgroup.Provider(provider)), Keyring: node.KeyringOf(a)}
+	sub, err := a.subscribe(context.Background(), s, cfg, raftgroup.OptionsChange{})
 	if err != nil {
 		return nil, nil, nil, nil, err
 	}

@@ -55,7 +55,7 @@ type outgoing struct {
 
 func (f *follower) subscription() raftgroup.SubscriptionConfig {
 	return raftgroup.SubscriptionConfig{
-		Structure: ID, Provider: f.snapshot, Window: window,
+		Structure: ID, Provider: f.snapshot, AllowEmpty: true, Window: window,
 		// Nobody waits for a command after that: it is not to take effect much
 		// later, when a quorum returns, along with all its retries.
 		ProposalTimeout: 2 * f.cfg.CallTimeout,

@@ -466,6 +466,9 @@ type strictCopy[S any] struct {
 
 func (*strictCopy[S]) Apply(uint64, [][]byte) []any { return nil }
 
+// StateSize declares that a snapshot is whole although no change alters it.
+func (*strictCopy[S]) StateSize() int64 { return -1 }
+
 func (s *strictCopy[S]) Capture() (func(io.Writer) error, error) {
 	return func(w io.Writer) error { return json.NewEncoder(w).Encode(s.state) }, s.unknown
 }

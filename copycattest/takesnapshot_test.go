@@ -144,7 +144,7 @@ func TestTakeSnapshotAwaitsASubscriptionThatIsOpening(t *testing.T) {
 		check(t, sub.Unsubscribe(t.Context()))
 		c.SlowDisk(0, 200*time.Millisecond)
 		c.SlowDisk(1, 200*time.Millisecond)
-		serveChannels(t, c.Node(2), func() ([]byte, error) { return []byte("state"), nil })
+		serveChannels(t, c.Node(2), copycat.AllowEmpty(func() ([]byte, error) { return []byte("state"), nil }))
 		expectTake(t, c.Node(2), tallyID, nil)
 		expectHeld(t, c, tallyID, 1, 0, 1, 2)
 	})

@@ -203,6 +203,9 @@ func (m *machine) Capture() (func(io.Writer) error, error) {
 	}, nil
 }
 
+// ChecksSnapshotKind tells CopyCat that every snapshot is the whole state, and that Restore refuses those of another kind.
+func (m *machine) ChecksSnapshotKind() {}
+
 var errCanceled = errors.New("it canceled the snapshot")
 
 // explainRefusal says what to do about an FSM that has no snapshot before its first log.

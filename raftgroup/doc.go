@@ -13,8 +13,8 @@
 //     Others reach a step through typed requests. Its doc.go lists the packages that decide for it.
 //   - internal/subscription has everything that calls user code or waits for it.
 //   - internal/rebalance is the leader's membership policy, and internal/planner its pure core.
-//   - internal/snapkeeper owns a replica's snapshots. internal/emptypoll decides whether an empty one is adopted, and
-//     internal/retention how much log stays. internal/takesnapshot is the caller of a snapshot on request.
+//   - internal/snapkeeper owns a replica's snapshots, and internal/retention decides how much log stays.
+//     internal/takesnapshot is the caller of a snapshot on request.
 //   - internal/balance picks the moves that even out the nodes of a data center.
 //   - internal/snapfiles, liveness, clustertime, lease, hostenv and sched are services that the groups of a node share.
 //   - internal/grouplog defines what a group's log means, and internal/readdelay when an entry becomes

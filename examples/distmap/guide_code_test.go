@@ -39,7 +39,7 @@ func subscribe(cc copycat.CopyCat) (*hashmap, error) {
 	m := &hashmap{data: make(map[string]string), ended: make(chan struct{})}
 	var err error
 	m.proposeCh, m.commitCh, m.errorCh, m.consume, err =
-		cc.SubscribeToDataStructureWithStringID("01CFR5R4JJE9KNRAJFFEAQ2SAJ", m.snapshot)
+		cc.SubscribeToDataStructureWithStringID("01CFR5R4JJE9KNRAJFFEAQ2SAJ", copycat.AllowEmpty(m.snapshot))
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,8 @@ func subscribeWithin(ctx context.Context, cc copycat.CopyCat, mapID string, log 
 		return nil, err
 	}
 	m := &Map{log: log, data: make(map[string]string)}
-	if m.ch, err = copycat.SubscribeToDataStructureWith(ctx, cc, id, m.snapshot); err != nil {
+	// Deletions can empty the map, and CopyCat would otherwise take that snapshot for a stub's.
+	if m.ch, err = copycat.SubscribeToDataStructureWith(ctx, cc, id, copycat.AllowEmpty(m.snapshot)); err != nil {
 		return nil, fmt.Errorf("subscribe to the map: %w", err)
 	}
 	go m.serve()

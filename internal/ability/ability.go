@@ -85,6 +85,7 @@ type JoinExpecter interface{ ExpectJoin(id.Node) }
 // ReadyMade has the optional methods of a ready-made structure's state machine.
 type ReadyMade interface {
 	Kinded
+	KindChecker
 	Borrower
 	SessionHider
 	SessionUser
@@ -94,6 +95,9 @@ type ReadyMade interface {
 
 // Kinded is a state machine that tells the kind of its structure.
 type Kinded interface{ ReadyMadeKind() string }
+
+// KindChecker is a state machine whose snapshots hold its whole state, and which refuses to load those of another kind.
+type KindChecker interface{ ChecksSnapshotKind() }
 
 // Borrower is a state machine that neither keeps nor modifies the bytes of a change.
 type Borrower interface{ BorrowsChanges() }

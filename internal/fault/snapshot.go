@@ -10,3 +10,6 @@ var (
 
 // ErrNoSubscriber accompanies ErrNoSnapshot if no running program keeps a copy of the structure.
 var ErrNoSubscriber = errors.New("no running program keeps a copy of the structure")
+
+// ErrPartialSnapshot is the reason to refuse the snapshot of a subscriber that may keep no copy of the structure.
+var ErrPartialSnapshot = errors.New("a subscriber's snapshot may be less than the whole state")

@@ -385,7 +385,7 @@ type SnapshotRequest struct {
 	Session  uint64 `protobuf:"varint,1,opt,name=session,proto3" json:"session,omitempty"`
 	Attempt  uint32 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Required bool   `protobuf:"varint,3,opt,name=required,proto3" json:"required,omitempty"`
-	// The rest is not part of the applied state. See package emptypoll.
+	// The rest is not part of the applied state. Release 0.13 sends poll, empty and last_resort_at, which are ignored.
 	Poll  bool         `protobuf:"varint,4,opt,name=poll,proto3" json:"poll,omitempty"`
 	Empty *EmptyAnswer `protobuf:"bytes,5,opt,name=empty,proto3" json:"empty,omitempty"`
 	// See snapkeeper.Refusals.

@@ -13,10 +13,12 @@ type Provider func() ([]byte, error)
 // SubscriptionConfig says how a subscription behaves. Zero values mean the defaults.
 type SubscriptionConfig struct {
 	Structure id.Structure
-	// Provider is called for the base, from a goroutine of the subscription,
+	// Provider is called from a goroutine of the subscription
 	// before anything is delivered; and inside Consume, on the consumer's
 	// goroutine. It must not be nil, unless there is a Machine.
 	Provider Provider
+	// AllowEmpty accepts every result of Provider or Machine as the whole state. See copycat.AllowEmpty.
+	AllowEmpty bool
 	// Machine takes the place of provider, propose channel and commit channel, if it
 	// is not nil: the subscription calls it, and is proposed to by Send and ProposeAndWait.
 	Machine StateMachine

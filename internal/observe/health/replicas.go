@@ -47,7 +47,8 @@ func (f *Facts) replicaConditions() (found []Condition) {
 			c.Remedy = "check this node's free disk space and its connections to the other replicas; upgrade it if the format is newer"
 		case g.Uncompacted != nil:
 			c.Kind, c.Severity, c.Cause = condition.LogNotCompacted, condition.Warning, g.Uncompacted
-			c.Remedy = "run a subscriber that keeps a copy, and keep every subscriber reading; a program that only writes should pass a nil provider"
+			c.Remedy = "run a subscriber that has the whole state, and keep it reading; if the state can really be empty, " +
+				"wrap the provider in copycat.AllowEmpty, or give the state machine a StateSize method"
 		default:
 			continue
 		}

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 )
 
@@ -103,7 +105,9 @@ func (t *conditionTracker) dateOwn(found []Condition, now time.Time) {
 func lasting(observed []Condition, now time.Time) []Condition {
 	noQuorum := slices.ContainsFunc(observed, func(c Condition) bool { return c.Kind == condition.NoQuorum })
 	return slices.DeleteFunc(observed, func(c Condition) bool {
-		return max(now.Sub(c.Since), 0) < gracePeriods[c.Kind] && (!noQuorum || c.Kind != condition.VoterDown && c.Kind != condition.CredentialsRejected)
+		explainsNoQuorum := noQuorum && (c.Kind == condition.VoterDown || c.Kind == condition.CredentialsRejected)
+		needsAnEdit := errors.Is(c.Cause, fault.ErrPartialSnapshot)
+		return max(now.Sub(c.Since), 0) < gracePeriods[c.Kind] && !explainsNoQuorum && !needsAnEdit
 	})
 }
 

@@ -30,10 +30,13 @@ func simulateCounting(t *testing.T, nodes int, snapshotEntries uint64, test func
 
 // countingReader counts changes. An empty change resets the count, and a count of zero has an empty snapshot.
 type countingReader struct {
-	stub    bool // its provider returns nothing
-	padding int  // bytes that are added to its snapshots
+	stub       bool // its provider returns constant
+	constant   []byte
+	allowEmpty bool
+	padding    int // bytes that are added to its snapshots
 
 	propose  chan<- []byte
+	errs     <-chan error
 	count    atomic.Int64
 	received atomic.Int64 // changes that came on the channel
 	pause    atomic.Int64 // the time.Duration that the next change takes
@@ -41,16 +44,20 @@ type countingReader struct {
 
 func (r *countingReader) provide() ([]byte, error) {
 	if r.stub || r.count.Load() == 0 {
-		return nil, nil
+		return r.constant, nil
 	}
 	return append(binary.AppendVarint(nil, r.count.Load()), make([]byte, r.padding)...), nil
 }
 
 func (c countingCluster) subscribe(node int, r *countingReader) *countingReader {
 	c.t.Helper()
-	propose, commits, _, consume, err := c.Node(node).SubscribeToDataStructure(countedID, r.provide)
+	provider := r.provide
+	if r.allowEmpty {
+		provider = copycat.AllowEmpty(provider)
+	}
+	propose, commits, errs, consume, err := c.Node(node).SubscribeToDataStructure(countedID, provider)
 	c.check(err)
-	r.propose = propose
+	r.propose, r.errs = propose, errs
 	go func() {
 		for change := range commits {
 			if change == nil {

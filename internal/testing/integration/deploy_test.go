@@ -56,8 +56,8 @@ const notedChange = `{"Amount":1,"Note":"secret"}`
 // deployment is a simulation, with the numbers of its log lines about incomplete copies.
 type deployment struct {
 	*copycattest.Simulation
-	t                     *testing.T
-	warnings, lastResorts atomic.Int32
+	t        *testing.T
+	warnings atomic.Int32
 }
 
 func simulateDeploy(t *testing.T, nodes int, snapshotEntries uint64, test func(*deployment)) {
@@ -74,8 +74,6 @@ func simulateDeploy(t *testing.T, nodes int, snapshotEntries uint64, test func(*
 func (d *deployment) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte("a copy is incomplete")) {
 		d.warnings.Add(1)
-	} else if bytes.Contains(line, []byte("an incomplete copy produces")) {
-		d.lastResorts.Add(1)
 	}
 	return len(line), nil
 }
@@ -100,6 +98,15 @@ func (d *deployment) propose(sub *copycat.Subscription, times int, change string
 	for range times {
 		_, err := sub.Propose(d.t.Context(), []byte(change))
 		d.check(err)
+	}
+}
+
+// send does not wait for results, which an incomplete copy has none of.
+func (d *deployment) send(sub *copycat.Subscription, times int, change string) {
+	d.t.Helper()
+	for range times {
+		d.check(sub.Send(d.t.Context(), []byte(change)))
+		time.Sleep(10 * time.Millisecond)
 	}
 }
 
@@ -204,6 +211,8 @@ type slowWriter struct {
 	delay atomic.Int64
 }
 
+func (*slowWriter) StateSize() int64 { return -1 }
+
 func (m *slowWriter) Capture() (func(io.Writer) error, error) {
 	return func(w io.Writer) error {
 		time.Sleep(time.Duration(m.delay.Swap(0)))
@@ -241,56 +250,44 @@ func TestUndecodableChangeNeedsDiscardUnknown(t *testing.T) {
 	})
 }
 
-func TestIncompleteCopyIsTheLastResortOfAKeyRotation(t *testing.T) {
-	for name, notes := range map[string]int{"alone": 0, "beside a complete copy": 1} {
-		t.Run(name, func(t *testing.T) {
-			simulateDeploy(t, 1, 20, func(d *deployment) {
-				ring, err := copycat.NewKeyring(1, bytes.Repeat([]byte{1}, 32))
-				d.check(err)
-				cc, err := copycat.Encrypted(d.Node(0), ring)
-				d.check(err)
-				d.propose(runVersion(d, cc, plainVersion), 1, notedChange)
-				if c := d.condition(copycat.ConditionCopyIncomplete); c.Cause == nil || strings.Contains(c.String(), "Note") {
-					d.t.Errorf("the condition of an encrypted structure is %v", c)
-				}
-				if notes > 0 {
-					runVersion(d, cc, notedVersion)
-				}
-				d.check(errors.Join(ring.Add(2, bytes.Repeat([]byte{2}, 32)), ring.Use(2)))
-				d.expectSnapshot(20*time.Second, true)
-				d.expectNotes(cc, notes)
-				isIncomplete := d.condition(copycat.ConditionCopyIncomplete).Cause != nil
-				if logged := int(d.lastResorts.Load()); logged != 1-notes || isIncomplete != (notes > 0) {
-					d.t.Errorf("%d errors are logged; incomplete: %v", logged, isIncomplete)
-				}
-			})
-		})
-	}
+func TestKeyRotationWaitsForACompleteCopy(t *testing.T) {
+	simulateDeploy(t, 1, 20, func(d *deployment) {
+		ring, err := copycat.NewKeyring(1, bytes.Repeat([]byte{1}, 32))
+		d.check(err)
+		cc, err := copycat.Encrypted(d.Node(0), ring)
+		d.check(err)
+		d.send(runVersion(d, cc, plainVersion), 1, notedChange)
+		if c := d.condition(copycat.ConditionCopyIncomplete); c.Cause == nil || strings.Contains(c.String(), "Note") {
+			d.t.Errorf("the condition of an encrypted structure is %v", c)
+		}
+		d.check(errors.Join(ring.Add(2, bytes.Repeat([]byte{2}, 32)), ring.Use(2)))
+		d.expectSnapshot(20*time.Minute, false)
+		if c := d.condition(copycat.ConditionLogNotCompacted); !strings.Contains(c.String(), "key rotation cannot finish") {
+			d.t.Errorf("the condition of the rotation is %v", c)
+		}
+		d.expectNotes(cc, 1)
+		d.expectSnapshot(10*time.Second, true)
+	})
 }
 
-func TestIncompleteCopiesBoundTheLog(t *testing.T) {
+func TestIncompleteCopyKeepsALongLog(t *testing.T) {
 	long.Only(t)
-	change := `{"Note":"` + strings.Repeat("x", 4<<20) + `"}`
-	t.Run("at 512 MiB", func(t *testing.T) {
-		simulateDeploy(t, 1, 4, func(d *deployment) {
-			old := runVersion(d, d.Node(0), plainVersion)
-			d.propose(old, 4, change)
-			time.Sleep(time.Second) // the snapshot is requested: at most 64 MiB from before that count
-			d.propose(old, 123, change)
-			d.expectSnapshot(10*time.Minute, false)
-			d.propose(old, 1, change)
-			d.expectSnapshot(2*time.Second, true)
-		})
+	simulateDeploy(t, 1, 4, func(d *deployment) {
+		d.send(runVersion(d, d.Node(0), plainVersion), 140, `{"Note":"`+strings.Repeat("x", 4<<20)+`"}`)
+		d.expectSnapshot(time.Hour, false)
 	})
-	t.Run("of a short job beside a full disk", func(t *testing.T) {
-		simulateDeploy(t, 3, 4, func(d *deployment) {
-			job := runVersion(d, d.Node(0), plainVersion)
-			time.Sleep(10 * time.Second)
-			d.FillDisk(2)
-			d.propose(job, 5, change)
-			d.check(job.Unsubscribe(d.t.Context()))
-			d.expectSnapshot(time.Second, true)
-		})
+}
+
+func TestIncompleteCopyKeepsTheLogBesideAFullDisk(t *testing.T) {
+	long.Medium(t)
+	simulateDeploy(t, 3, 4, func(d *deployment) {
+		job := runVersion(d, d.Node(0), plainVersion)
+		time.Sleep(10 * time.Second)
+		d.FillDisk(2)
+		d.send(job, 5, `{"Note":"`+strings.Repeat("x", 1<<20)+`"}`)
+		d.expectSnapshot(20*time.Minute, false)
+		d.check(job.Unsubscribe(d.t.Context()))
+		d.expectNotes(d.Node(0), 1)
 	})
 }
 

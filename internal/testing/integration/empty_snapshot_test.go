@@ -3,7 +3,6 @@
 package integration
 
 import (
-	"errors"
 	"io"
 	"testing"
 	"time"
@@ -81,51 +80,12 @@ func TestEmptySnapshotFollowsAStateThatFillsAndEmpties(t *testing.T) {
 		writer := c.subscribe(0, &countingReader{stub: true})
 		c.subscribe(1, new(countingReader))
 		time.Sleep(time.Second)
-		for round, size := range []int{0, 1, 0} {
+		for round, size := range []int{1, 0, 1} {
 			writer.write(60, size)
 			c.await(10*time.Second, "the next snapshot", func() bool { return c.status(2).Snapshot > uint64(60*round) })
 			c.checkStoredCount(2, int64(60*size))
 		}
 	})
-}
-
-func TestEmptySnapshotCostsAStreamOneEntryPerSubscriber(t *testing.T) {
-	long.Only(t)
-	const subscribers, changes = 150, 50
-	simulateCounting(t, 3, changes, func(c countingCluster) {
-		var writer *countingReader
-		for i := range subscribers {
-			writer = c.subscribe(i%3, &countingReader{stub: true})
-		}
-		time.Sleep(5 * time.Second)
-		before := c.status(0).Applied
-		writer.write(changes, 1)
-		c.await(2*time.Second, "a snapshot", func() bool { return c.status(0).Snapshot == changes })
-		if entries := c.status(0).Applied - before; entries > changes+subscribers+5 {
-			c.t.Errorf("%d entries", entries)
-		}
-	})
-}
-
-// Such a subscriber may also be a service that starts late, so the log stays until it is long.
-func TestEmptySnapshotBoundsTheLogBesideAWriterThatCannotAnswer(t *testing.T) {
-	long.Only(t)
-	for name, failure := range map[string]error{"never reads": nil, "provider fails": errors.ErrUnsupported} {
-		t.Run(name, func(t *testing.T) {
-			simulateCounting(t, 1, 50, func(c countingCluster) {
-				reader := c.subscribe(0, &countingReader{stub: true})
-				time.Sleep(time.Second)
-				_, _, _, _, err := c.Node(0).SubscribeToDataStructure(countedID, func() ([]byte, error) { return nil, failure })
-				c.check(err)
-				reader.write(100, 1)
-				if time.Sleep(2 * time.Minute); c.status(0).Snapshot > 0 {
-					c.t.Fatal("an empty snapshot has replaced a short log")
-				}
-				reader.write(65, 1<<20)
-				c.await(10*time.Minute, "a snapshot", func() bool { return c.status(0).Snapshot > 0 })
-			})
-		})
-	}
 }
 
 func TestChannelProducerIsNotThrottled(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 
 var channelSeeds = flag.Uint64("whole.channels", long.Third[uint64](3), "the number of seeds with stub providers, and with lagging readers")
 
-// TestStubProviders adds writers whose providers return nothing, under the faults and operations of TestSeeds.
+// TestStubProviders adds writers whose providers return a constant, under the faults and operations of TestSeeds.
 func TestStubProviders(t *testing.T) {
 	long.Only(t)
 	runChannelSeeds(t, func(seed uint64) *plan {
@@ -56,7 +56,6 @@ func runChannelSeeds(t *testing.T, draw func(seed uint64) *plan) {
 }
 
 // startSteadySubscriber keeps a copy on the last node until end is called. Faults strike only that node's links.
-// Without such a copy, a stub could be the only running subscriber, and its result would rightly become the state.
 func (js *journals) startSteadySubscriber(w *world) (end func()) {
 	last := w.nodes() - 1
 	w.c.Reserve(last)
@@ -72,14 +71,10 @@ func (js *journals) startSteadySubscriber(w *world) (end func()) {
 		w.t.Fatalf("the steady subscriber: %v", err)
 	}
 	var flooding sync.WaitGroup
-	if w.on["flood"] {
-		flooding.Go(func() { flood(c, m) })
-	}
+	flooding.Go(func() { flood(c, m) })
 	return func() {
 		flooding.Wait()
-		if w.on["flood"] || w.c.Config(last).SnapshotEntries == fewestSnapshotEntries {
-			js.awaitSnapshot(c)
-		}
+		js.awaitSnapshot(c)
 		_ = c.finish("close", m.Close)
 	}
 }

@@ -1,6 +1,7 @@
 package whole
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -16,7 +17,7 @@ type channelKind string
 
 const (
 	plainReader  channelKind = "reader"       // SubscribeToDataStructure
-	stubWriter   channelKind = "stub"         // the same, but it ignores the changes and its provider returns nothing
+	stubWriter   channelKind = "stub"         // the same, but it ignores the changes and its provider returns a constant
 	handleReader channelKind = "handle"       // SubscribeToDataStructureWith
 	queuedReader channelKind = "worker queue" // the same, but a worker applies and confirms the changes
 	nilWriter    channelKind = "nil provider" // the same, without a copy
@@ -84,7 +85,8 @@ func (s *channels) subscribe(ctx context.Context, c *client) (err error) {
 	case plainReader:
 		provider = s.Provide
 	case stubWriter:
-		provider = func() ([]byte, error) { return nil, nil }
+		constant := virtual.Pick(c.rand("stub "+s.Subscriber().String()), nil, emptyJournal())
+		provider = func() ([]byte, error) { return bytes.Clone(constant), nil }
 	case handleReader, queuedReader:
 		provider = func() ([]byte, error) {
 			s.expectConfirmed(c, "the provider runs")
@@ -101,6 +103,8 @@ func (s *channels) subscribe(ctx context.Context, c *client) (err error) {
 	}
 	return err
 }
+
+func emptyJournal() []byte { return new(history.State).Snapshot() }
 
 func (s *channels) produce(c *client) {
 	defer close(s.proposals)
@@ -237,7 +241,7 @@ func channelWorkload(w *world) (program, audit func(*client)) {
 			use(c, js.subscribeChannels(c, readers), writeChannels, readChannels)
 		}
 	}
-	if !w.on["stubs"] && !w.on["flood"] {
+	if !w.on["flood"] {
 		return program, js.audit
 	}
 	end := js.startSteadySubscriber(w)

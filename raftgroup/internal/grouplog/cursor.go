@@ -65,18 +65,16 @@ const (
 // Delivery is what one entry hands out. Unless the cursor lends them, the payloads belong to the
 // receiver; the slice that holds them does until the cursor moves on.
 type Delivery struct {
-	Kind       DeliveryKind
-	First      uint64
-	Payloads   [][]byte
-	batch      Batch  // which they stood in
-	from       uint64 // the first number of it that counted
-	Base       []byte
-	request    SnapshotRequest
-	ForOthers  bool           // the request follows another subscriber's empty result
-	LastResort bool           // see Outcome
-	Invited    uint64         // see Outcome
-	Sessions   []SessionEvent // of an entry of any kind
-	Epoch      bool           // the epoch of the cursor's state begins here
+	Kind     DeliveryKind
+	First    uint64
+	Payloads [][]byte
+	batch    Batch  // which they stood in
+	from     uint64 // the first number of it that counted
+	Base     []byte
+	request  SnapshotRequest
+	Invited  uint64         // see Outcome
+	Sessions []SessionEvent // of an entry of any kind
+	Epoch    bool           // the epoch of the cursor's state begins here
 }
 
 // Proposer is the session that proposed the payloads.
@@ -206,10 +204,9 @@ func (c *Cursor) interpret(o Outcome, lend bool) Delivery {
 		// A make that failed goes back over its own request, and must not meet
 		// it again: with a provider that always fails that would have no end.
 		// The leader asks anew.
-		asked := o.Session == c.Session || o.Poll && c.State.IsLive(c.Session)
-		if o.OK && asked && o.Index > c.lastRequest {
+		if o.OK && o.Session == c.Session && o.Index > c.lastRequest {
 			c.lastRequest = o.Index
-			return Delivery{Kind: DeliverMake, request: *c.State.Request, ForOthers: o.Empty != nil, LastResort: o.LastResort}
+			return Delivery{Kind: DeliverMake, request: *c.State.Request}
 		}
 		return Delivery{Invited: o.Invited}
 	}

@@ -81,22 +81,17 @@ type Outcome struct {
 	Ended    []uint64
 	EndedTTL time.Duration // the longest of the sessions that a recovery has ended
 
-	Base      []byte
-	Intent    id.Replica
-	Conf      *raftpb.ConfChangeV2 // to be handed to raft; nil if refused
-	Removed   []MemberAt           // by it, in order
-	Announce  SnapshotRef
-	Optional  *grouppb.OptionalSnapshot // nil unless other data centers may skip the announced snapshot
-	Required  bool                      // the requested snapshot must not be optional
-	Poll      bool                      // the request is for every subscriber
-	Empty     *grouppb.EmptyAnswer      // the answer that a request carries, or nil
-	Stateless bool                      // the announced snapshot is empty because no subscriber has shown any state
-	Rebuilt   []*raftpb.ConfChangeV2    // how raft gets to the membership of a rebuilt group
+	Base     []byte
+	Intent   id.Replica
+	Conf     *raftpb.ConfChangeV2 // to be handed to raft; nil if refused
+	Removed  []MemberAt           // by it, in order
+	Announce SnapshotRef
+	Optional *grouppb.OptionalSnapshot // nil unless other data centers may skip the announced snapshot
+	Required bool                      // the requested snapshot must not be optional
+	Rebuilt  []*raftpb.ConfChangeV2    // how raft gets to the membership of a rebuilt group
 
-	Refusal     *grouppb.SnapshotRefusal // the refusal that a request carries, or nil
-	LastResort  bool                     // even an incomplete copy must produce the requested snapshot
-	Dispensable bool                     // every member can continue without the requested snapshot
-	Invited     uint64                   // the live session that may produce a snapshot here, although none is requested
+	Refusal *grouppb.SnapshotRefusal // the refusal that a request carries, or nil
+	Invited uint64                   // the live session that may produce a snapshot here, although none is requested
 }
 
 // NewState is the state before the first entry. It shares members, which nobody
@@ -273,29 +268,13 @@ func (s *State) applyBase(m *grouppb.Base, o *Outcome) {
 
 // applyRequest notes that a snapshot is due here.
 func (s *State) applyRequest(m *grouppb.SnapshotRequest, o *Outcome) {
-	o.Session, o.Required = m.Session, m.Required
-	o.Poll, o.Empty = m.Poll, m.Empty
-	o.Refusal, o.Dispensable, o.LastResort = m.Refusal, m.Dispensable, s.isSearchUnchangedSince(m.LastResortAt)
+	o.Session, o.Required, o.Refusal = m.Session, m.Required, m.Refusal
 	if s.IsLive(m.Invited) && !s.Deleted {
 		o.Invited = m.Invited
 	}
 	if o.OK = s.IsLive(m.Session) && !s.Deleted; o.OK {
 		s.Request = &SnapshotRequest{Index: o.Index, commits: s.Commits, bytes: s.bytes, Session: m.Session, Attempt: m.Attempt, clock: s.Clock}
 	}
-}
-
-// isSearchUnchangedSince reports whether the request that was pending at an index still is, and no subscriber has
-// arrived. A proposal can be delayed, and a complete copy may have become available meanwhile.
-func (s *State) isSearchUnchangedSince(index uint64) bool {
-	if s.Request == nil || s.Request.Index > index {
-		return false
-	}
-	for session := range s.Sessions.all {
-		if session.ID > index && !session.IsProxy() {
-			return false
-		}
-	}
-	return true
 }
 
 // applyAnnounce notes that a snapshot was made.
@@ -317,7 +296,6 @@ func (s *State) applyAnnounce(m *grouppb.SnapshotAnnounce, o *Outcome) error {
 		return nil
 	}
 	o.OK, o.Announce, o.Node, o.Optional = true, ref, node, m.Optional
-	o.Stateless = m.Stateless
 	s.Announced = Announcement{Ref: ref, Node: node, bytes: s.bytes}
 	if s.Request != nil && s.Request.Index == ref.Index {
 		s.Announced.bytes = s.Request.bytes

@@ -71,7 +71,7 @@ func TestSnapshotBandwidth(t *testing.T) {
 		w.Nodes[0].Start()
 		awaitLeader(w.Cluster, w.s)
 		provider := func() ([]byte, error) { return make([]byte, 4<<20), nil }
-		sub, err := w.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: w.s, Provider: provider})
+		sub, err := w.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: w.s, Provider: provider, AllowEmpty: true})
 		if err != nil {
 			t.Fatal(err)
 		}

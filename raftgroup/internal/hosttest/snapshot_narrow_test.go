@@ -73,7 +73,7 @@ type bulky struct {
 func newBulky(t *testing.T, n *rig.Node, s id.Structure, state int) *bulky {
 	b := &bulky{}
 	b.state.Store(int64(state))
-	sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) { return make([]byte, b.state.Load()), nil }})
+	sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, AllowEmpty: true, Provider: func() ([]byte, error) { return make([]byte, b.state.Load()), nil }})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,7 @@ func TestProxyLoadsNoSnapshot(t *testing.T) {
 		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 5})
 		host := c.Nodes[0].Host
 		write := func(m raftgroup.StateMachine) {
-			sub, err := host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: m})
+			sub, err := host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: m, AllowEmpty: true})
 			for i := 0; i < 10 && err == nil; i++ {
 				_, err = sub.ProposeAndWait(t.Context(), []byte("change"))
 			}

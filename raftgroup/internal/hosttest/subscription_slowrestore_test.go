@@ -43,7 +43,7 @@ func TestLogIsRetainedForASlowRestore(t *testing.T) {
 				n := c.Nodes[0]
 				s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 100})
 				attach := func(m *slowRestorer) *raftgroup.Subscription {
-					sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: m})
+					sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: m, AllowEmpty: true})
 					if err != nil {
 						t.Fatal(err)
 					}

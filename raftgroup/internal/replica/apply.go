@@ -76,11 +76,9 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		if o.OK && o.Kind == grouplog.KindSessionExpire {
 			g.store.laggards.remote.OnExpired(o.Index, g.now)
 		}
-		g.store.empties.SessionEnded(o, g.now)
 	case grouplog.KindSnapshotRequest:
 		isNew := o.Index > g.rn.startCommit
 		g.sessions.onInvited(o, g.now)
-		g.store.empties.Requested(g.state, o, g.now)
 		g.store.refusals.Requested(g.state, o, g.now)
 		if g.carryOut(g.snaps.Requested(g.snapshotFacts(), o, isNew)); o.OK && isNew {
 			g.reclaim.onRequest(g, o.Session)
@@ -111,15 +109,9 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 	}
 }
 
-// onAnnounced follows a snapshot's announcement. The producer's node names the subscribers that returned nothing.
+// onAnnounced follows a snapshot's announcement.
 func (g *Replica) onAnnounced(o *grouplog.Outcome) {
 	g.record.History = history.Record(g.store.history, o.Index)
-	for _, node := range g.store.empties.Announced(o, g.snaps.Held().Index) {
-		if o.Node == g.host.Node && o.Index > g.rn.startCommit {
-			g.log.Warn("a subscriber's snapshot was empty while another one has state; "+
-				"a program without a copy should pass a nil provider to SubscribeToDataStructureWith", "subscriber_node", node.String())
-		}
-	}
 	g.store.refusals.Announced()
 	endsSkipping := o.Optional == nil && g.snaps.IsNewestOptional()
 	g.carryOut(g.snaps.Announced(g.snapshotFacts(), o))

@@ -96,7 +96,7 @@ func (q takeSnapshotQuery) invite(g *Replica, resp *grouppb.TakeSnapshotResponse
 
 // isPublishing reports whether a snapshot that a session here has stored is about to be announced or held.
 func (g *Replica) isPublishing(session uint64) bool {
-	awaitsAnnouncement := g.snaps.Unannounced().Maker == session && !g.snaps.IsHoldingBack()
+	awaitsAnnouncement := g.snaps.Unannounced().Maker == session
 	announced := g.state.Announced.Ref
 	awaitsAdoption := announced.Maker == session && announced.Index > g.snaps.Held().Index
 	return awaitsAnnouncement || awaitsAdoption && g.snaps.FetchError() == nil

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
@@ -107,7 +106,7 @@ func (d *leaderDuties) awaitsSeed(g *Replica, node id.Node) bool {
 	if ok {
 		d.admission.seedAskedAt = g.now
 		remote := !g.host.SameDataCenter(g.state.Sessions.Live[producer].Node, g.host.Node)
-		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer, Required: remote, Dispensable: remote})
+		proposeOrRetry(g, grouplog.KindSnapshotRequest, snapkeeper.NewRequest(producer, 0, remote))
 	}
 	return ok
 }

@@ -77,13 +77,12 @@ func (d *leaderDuties) maker(g *Replica, nodes []api.Node, turn snapkeeper.Turn)
 
 func (d *leaderDuties) candidates(g *Replica, nodes []api.Node) snapkeeper.Candidates {
 	return snapkeeper.Candidates{
-		Nodes: nodes, Empties: &g.store.empties,
-		Lag: func(session uint64) (uint64, bool) { return g.sessions.deliveryLag(session, g.state.Index) },
+		Nodes: nodes,
+		Lag:   func(session uint64) (uint64, bool) { return g.sessions.deliveryLag(session, g.state.Index) },
 		IsUnwell: func(n id.Node) bool {
 			r, _ := g.state.ReplicaOn(n)
 			return d.rebalancer.IsUnwell(r) || g.health.GoesOnWithout(g.state, n)
 		},
-		IsFull: func(n id.Node) bool { return g.health.GoesOnWithout(g.state, n) },
 	}
 }
 

@@ -203,7 +203,7 @@ func (WantSnapshot) handle(g *Replica) {
 		g.compactAt(g.trimMark(g.snaps.Held().Index, first))
 	}
 	if g.isLeader() && g.state.Request == nil && g.state.Commits > g.state.Announced.Ref.Commits {
-		g.leader.requests.Suggest()
+		g.leader.requests.Want()
 		g.leader.requestSnapshot(g, g.host.LiveNodes())
 	}
 }

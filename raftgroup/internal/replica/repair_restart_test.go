@@ -28,7 +28,7 @@ func TestRestartWaitsForItsWrites(t *testing.T) {
 	must(s.found(api.Genesis{Group: id.Group{Structure: id.Structure{7}}, Members: map[id.Replica]id.Node{1: n.id}, Token: api.Token{1}, Options: grouplog.Options{SnapshotEntries: 3}}))
 	p, tl := &player{s: s, node: n}, &teller{s: s}
 	var err error
-	p.m, err = n.host.Manual(api.SubscriptionConfig{Structure: s.genesis.Group.Structure, Provider: p.provide})
+	p.m, err = n.host.Manual(api.SubscriptionConfig{Structure: s.genesis.Group.Structure, Provider: p.provide, AllowEmpty: true})
 	must(err)
 	s.players = append(s.players, p)
 	g := s.replicaOf(n)

@@ -43,7 +43,6 @@ type Session struct {
 	base             []byte
 	baseReady        bool
 	basing           retry.Backoff // of the base
-	answering        retry.Backoff // of an "empty" answer
 	refusing         retry.Backoff // of the refusal of a snapshot
 	invitation       *invitation   // the last one; nil: there was none
 }

@@ -340,7 +340,6 @@ func (ss *sessions) tickSessions(g *Replica) {
 		ss.openSession(g, sub)
 		sub.expireLostLease(g)
 		sub.voteDigests(g)
-		sub.answerPoll(g)
 		sub.refuseSnapshot(g)
 		if sub.baseReady && !g.state.BaseSet && sub.keys.MayProposeData(g.state) && g.health.MayProposeBase(len(sub.base), maxBatchBytes) && sub.prop.Session != 0 && sub.basing.IsDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
 			sub.basing.Tried(g.now)

@@ -186,18 +186,12 @@ func (ss *sessions) keepsAsMaker(g *Replica, sub *Session) bool {
 		_, asked, _ = g.state.Sessions.Last(request.Session)
 	}
 	k := &sub.kept
-	hasDeclined := func() bool { return k.request != 0 && k.request == sub.port.DeclinedMake() }
-	isNamed := asked && request.Session == sub.prop.Session
-	if isNamed && (k.request == 0 || hasDeclined() && g.store.refusals.IsLastResort(request.Index)) {
+	if isNamed := asked && request.Session == sub.prop.Session; isNamed && k.request == 0 {
 		*k = keptMaker{since: g.now, request: request.Index, namedAt: g.now}
 	}
 	switch {
 	case k.request != 0 && k.request == sub.port.FailedMake():
-		if !hasDeclined() || !g.store.refusals.IsPressed(g.snapshotFacts(), g.leader.candidates(g, g.host.LiveNodes())) {
-			return false // otherwise it may be the last resort
-		}
-	case g.snaps.IsHoldingBack() && k.request == g.snaps.Unannounced().Index:
-		return false // its empty snapshot waits for other subscribers
+		return false
 	case k.request <= sub.movedAt && k.request > max(g.snaps.Unannounced().Index, g.state.Announced.Ref.Index):
 		return false // it was lost with the previous replica
 	case asked && request.Index == k.request && !g.store.refusals.IsRefused(g.state):

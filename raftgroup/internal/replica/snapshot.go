@@ -5,9 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 
-	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
-	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -87,12 +85,10 @@ func (g *Replica) followSignal(signal snapkeeper.Signal) {
 	case snapkeeper.AskVotersToFetch:
 		g.askVotersToFetch()
 	case snapkeeper.WantSnapshot:
-		g.leader.requests.Suggest()
-	case snapkeeper.NeedSnapshot:
 		g.leader.requests.Want()
 	case snapkeeper.RequestShared:
 		if producer, ok := g.leader.maker(g, g.host.LiveNodes(), snapkeeper.Turn{}); ok {
-			proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Session: producer, Attempt: g.store.refusals.Attempt(), Required: true})
+			proposeOrRetry(g, grouplog.KindSnapshotRequest, snapkeeper.NewRequest(producer, g.store.refusals.Attempt(), true))
 		}
 	}
 }
@@ -116,17 +112,15 @@ func (g *Replica) reviewMade() {
 	if !g.snaps.IsReviewDue(g.now) {
 		return
 	}
-	r := snapkeeper.Review{Empties: &g.store.empties, AlwaysShare: g.host.ReclaimBytes < 0}
+	r := snapkeeper.Review{AlwaysShare: g.host.ReclaimBytes < 0}
 	if producer := g.sessions.bySession[g.snaps.Unannounced().Maker]; producer != nil {
 		r.Voter = &producer.voter
-		_, _, r.ReportsSize = producer.port.StateSize()
 	}
-	nodes := g.host.LiveNodes()
 	for _, s := range g.state.Sessions.Sorted() {
 		member, _ := g.state.ReplicaOn(s.Node)
 		r.Subscribers = append(r.Subscribers, snapkeeper.Subscriber{
-			Session: s, Down: isMissing(s, nodes), Full: g.health.GoesOnWithout(g.state, s.Node),
-			Silent: g.host.Silence.Suspects(s.Node) || g.host.Refusals.Refuses(s.Node) || g.leader.rebalancer.IsUnwell(member),
+			Session: s,
+			Silent:  g.host.Silence.Suspects(s.Node) || g.host.Refusals.Refuses(s.Node) || g.leader.rebalancer.IsUnwell(member),
 		})
 	}
 	g.carryOut(g.snaps.Review(g.snapshotFacts(), r))
@@ -141,21 +135,5 @@ func (r snapshotMade) handle(g *Replica) {
 	g.carryOut(g.snaps.Made(g.snapshotFacts(), snapkeeper.Product(r)))
 	if g.snaps.Unannounced() == r.Ref {
 		g.reviewMade()
-	}
-}
-
-// answerPoll proposes that the subscription has no state, until the log has that answer.
-func (s *Session) answerPoll(g *Replica) {
-	answered, poll := g.store.empties.Answered(s.prop.Session)
-	index := s.port.EmptyAt()
-	if index == 0 && poll != 0 && s.port.CannotAnswer() {
-		index = s.prop.Session // no poll has this index, so the answer is only evidence
-	}
-	isOpen := poll > g.state.Announced.Ref.Index && s.prop.Session != 0
-	if !isOpen || index <= answered {
-		s.answering = retry.Backoff{}
-	} else if s.answering.Take(g.now, openRetry) {
-		answer := &grouppb.EmptyAnswer{Session: s.prop.Session, Index: index}
-		proposeOrRetry(g, grouplog.KindSnapshotRequest, &grouppb.SnapshotRequest{Empty: answer})
 	}
 }

@@ -41,9 +41,20 @@ func (g *Replica) followRefusals() {
 	if refuser == 0 || g.catchingUp || g.state.Deleted {
 		return
 	}
-	facts, candidates := g.snapshotFacts(), g.leader.candidates(g, g.host.LiveNodes())
-	refusals.NotePressure(facts, candidates)
 	if g.isLeader() || g.sessions.bySession[refuser] != nil {
-		g.carryOut(refusals.Continue(facts, candidates, rebalance.ChangeRetry))
+		g.carryOut(refusals.Continue(g.snapshotFacts(), g.leader.candidates(g, g.host.LiveNodes()), rebalance.ChangeRetry))
 	}
+}
+
+// localRefusal says why a subscriber on this node has refused the pending snapshot, if it may lack the state.
+func (g *Replica) localRefusal() error {
+	if g.store.refusals.LastRefuser(g.state) == 0 {
+		return nil
+	}
+	for _, sub := range g.sessions.subs {
+		if cause := sub.port.Refusal(); cause != nil {
+			return cause
+		}
+	}
+	return nil
 }

@@ -9,10 +9,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
-	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 	"github.com/copycat-replication/copycat/snapshot"
 )
@@ -60,17 +60,9 @@ func (s source) Detach(sub *subscription.Subscription) <-chan struct{} {
 }
 
 func (s source) StoreSnapshot(at *grouplog.State, maker uint64, write func(io.Writer) error, paced bool) error {
-	return s.store(at, maker, write, paced, nil)
-}
-
-func (s source) StoreStateless(at *grouplog.State, maker uint64, last subscription.LastSnapshot, write func(io.Writer) error) error {
-	return s.store(at, maker, write, false, new(snapkeeper.LastSnapshot(last)))
-}
-
-func (s source) store(at *grouplog.State, maker uint64, write func(io.Writer) error, paced bool, stateless *snapkeeper.LastSnapshot) error {
 	g := s.g
 	ref, err := g.host.Files.WriteSnapshot(g.Dir(), at, maker, write, paced)
-	if errors.Is(err, subscription.ErrNoState) {
+	if errors.Is(err, fault.ErrPartialSnapshot) {
 		return err
 	}
 	if err != nil {
@@ -78,7 +70,7 @@ func (s source) store(at *grouplog.State, maker uint64, write func(io.Writer) er
 		g.Post(snapshotFailed{at.Index})
 		return err
 	}
-	g.Post(snapshotMade{Ref: ref, EmptyAfter: stateless})
+	g.Post(snapshotMade{Ref: ref})
 	return nil
 }
 

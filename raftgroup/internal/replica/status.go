@@ -92,7 +92,7 @@ func (b *statusBoard) describeState(g *Replica, st *api.GroupStatus) {
 	}
 	st.Snapshot, st.Sessions, st.Joint = g.snaps.Held(), len(g.state.Sessions.Live), grouplog.IsJoint(g.state.Conf)
 	st.Bytes, st.FeatureLevel = g.state.StoredBytes(), uint32(g.state.Level)
-	st.SnapshotError, st.Uncompacted = g.snaps.FetchError(), g.store.empties.WhyUncompacted(g.state, g.store.refusals)
+	st.SnapshotError, st.Uncompacted = g.snaps.FetchError(), g.store.refusals.WhyUncompacted(g.state, g.localRefusal())
 	st.Divergence, st.Keys = digestvote.Describe(g.state, &g.store.dispute), g.state.KeyStatus()
 	st.EndedSessions = len(g.state.Sessions.Tombstones)
 	st.Orphaned = g.state.Sessions.HasOlder(g.host.Node, g.host.CurrentIncarnation())

@@ -52,7 +52,6 @@ type groupStorage struct {
 
 	// What holds compactions back, also while the group is quiesced. Owned by the group's step.
 	laggards laggards
-	empties  snapkeeper.Empties
 	refusals snapkeeper.Refusals
 
 	// dispute outlasts a quiesced period too. Owned by the group's step.

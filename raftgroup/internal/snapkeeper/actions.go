@@ -17,14 +17,13 @@ type Signal uint8
 const (
 	RemoveOld        Signal = iota + 1 // remove the files that are neither named nor pinned
 	FreeSpace                          // the same, with the previous snapshot, and before the next file is written
-	ShowStatus                         // the result of FetchError or Empties.WhyUncompacted may have changed
+	ShowStatus                         // the result of FetchError may have changed
 	TrimLog                            // drop the log before the held snapshot now
 	WakeLeader                         // a quiesced follower is about to work, and will expect heartbeats
 	WatchSpace                         // call TakeNewest when the node can no longer afford a long log
 	WatchWAL                           // call ShortenLog when the WAL no longer has space for an extended log
 	AskVotersToFetch                   // have the other voters take the newest snapshot
 	WantSnapshot                       // if this replica leads, request a snapshot although none is due
-	NeedSnapshot                       // the same, even from an incomplete copy
 	RequestShared                      // request a snapshot that every replica takes
 )
 

@@ -8,19 +8,17 @@
 //   - fetch.go: the wanted snapshot, and the retries of its transfer.
 //   - optional.go: which snapshots cross the WAN, and the log that stays instead.
 //   - lost.go: replacing a lost file, and keeping a spare.
-//   - made.go: announcing a snapshot that was made here. Packages emptypoll and digestvote can hold it back.
+//   - made.go: announcing a snapshot that was made here. Package digestvote can hold it back.
 //   - requests.go and producer.go: when a leader requests a snapshot, and from which session.
-//   - refusals.go and lastresort.go: which session is asked after a refusal, and when an incomplete copy must produce the snapshot.
-//   - budget.go: how the waits for a producer grow with the size of the state.
+//   - refusals.go: which session is asked after a refusal, and why the log is not compacted.
 //   - reclaim.go: when a subscriber's replica requests one itself, and when a busy group postpones one.
-//   - empties.go: what the log says of subscribers without state.
 //
 // # Invariants
 //
 //  1. After the loss of any one snapshot file or voter, a snapshot remains with all its later log. Each replica's log
 //     begins at the start, or continues from a snapshot that a live voter on another node holds. A replica that takes
 //     an optional snapshot therefore keeps the log after the last shared one, or has another voter fetch a spare.
-//  2. While a subscriber with a copy runs, each log stays within its bound: what makes a snapshot due, and in addition
+//  2. While a subscriber with the whole state runs, each log stays within its bound: what makes a snapshot due, and in addition
 //     up to four times the state or 3 GiB on a replica that skips optional snapshots or keeps the log for a fallback.
 //  3. When faults end, every replica gets a usable snapshot and goes idle.
 //  4. A file is pinned from the moment at which the keeper needs it until a durable frame names it, and each Pin gets

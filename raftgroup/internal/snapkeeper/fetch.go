@@ -143,9 +143,6 @@ func (e *event) fetchFailed(ref snapshot.Ref, err error) {
 		}
 	case ref == e.held:
 		e.do(WantSnapshot) // if nobody has it any more, members that lag need another one
-		if failedBefore && e.foundNoHolder(ref) && e.Refusals.LastRefuser(e.State) != 0 {
-			e.do(NeedSnapshot)
-		}
 		e.replaceLost(failedBefore)
 	case !errors.Is(err, snapfiles.ErrNothingCame):
 		e.fetch.misses = 0

@@ -61,8 +61,6 @@ func (f Facts) HasSpaceForLog(size int64) bool {
 	return !f.Shortage && !f.DiskFull && f.Disk.HasRoom(f.Disk.SpaceForLog(size))
 }
 
-func (f Facts) isDiskShort() bool { return f.DiskFull || !f.Disk.HasRoom(emptyWaitSpace) }
-
 // event collects the actions that follow from one event.
 type event struct {
 	*Keeper
@@ -86,7 +84,7 @@ func (k *Keeper) Adopting() (snapshot.Ref, bool) { return k.adopting, k.adopting
 
 // IsIdle reports whether no snapshot is to be fetched, installed or announced.
 func (k *Keeper) IsIdle() bool {
-	return k.fetch.wanted.Index == 0 && k.fetch.transfer == noTransfer && k.made.state == nothingMade && k.offered.Index == 0
+	return k.fetch.wanted.Index == 0 && k.fetch.transfer == noTransfer && !k.made.exists() && k.offered.Index == 0
 }
 
 // IsRestorable reports whether Load would make an equivalent Keeper from the two snapshots that the replica's record

@@ -20,11 +20,9 @@ type Turn struct {
 
 // Candidates says what a leader knows of the sessions that could produce a snapshot.
 type Candidates struct {
-	Nodes    []api.Node // the live ones
-	Empties  *Empties
+	Nodes    []api.Node                                     // the live ones
 	Lag      func(session uint64) (entries uint64, ok bool) // of a session on this node; see chooseMaker
 	IsUnwell func(id.Node) bool
-	IsFull   func(id.Node) bool // the group continues without the node, whose disk is full
 }
 
 func (c Candidates) withReplica(st *grouplog.State) []api.Node {
@@ -44,16 +42,9 @@ func isRunning(s *grouplog.Session, nodes []api.Node) bool {
 }
 
 // ChooseProducer picks a session that is to make a snapshot. It needs a replica on its node: otherwise its subscription
-// may be waiting for one, or have ended. The first attempt prefers sessions that have never answered "empty".
+// may be waiting for one, or have ended.
 func ChooseProducer(st *grouplog.State, self id.Node, c Candidates, turn Turn) (uint64, bool) {
-	nodes, trusted := c.withReplica(st), trustedSessions(st)
-	if turn.Attempt == 0 && c.Empties.tally != nil {
-		withState := slices.DeleteFunc(slices.Clone(trusted), func(s *grouplog.Session) bool { return c.Empties.tally.WasEmpty(s.ID) })
-		if session, ok := chooseMaker(withState, nodes, self, turn, c.Lag, c.IsUnwell); ok {
-			return session, true
-		}
-	}
-	return chooseMaker(trusted, nodes, self, turn, c.Lag, c.IsUnwell)
+	return chooseMaker(trustedSessions(st), c.withReplica(st), self, turn, c.Lag, c.IsUnwell)
 }
 
 // chooseMaker picks a live session: those on the leader's own node that keep up

@@ -2,6 +2,8 @@ package snapkeeper
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -11,15 +13,20 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 )
 
-// A subscriber that fails to produce a snapshot, or declines because its copy is incomplete, commits a refusal.
+// A subscriber that fails to produce a snapshot, or whose result may be less than the whole state, commits a refusal.
 // The request then goes to the other subscribers in turn. Such a round keeps its attempt number, so the leader's
-// pause doubles for each round and not for each subscriber.
+// pause doubles for each round and not for each subscriber. Nothing overrides a refusal: the log grows instead.
+
+var (
+	errNoProducer = errors.New("the log has grown far past its snapshot threshold, because no subscriber with a copy runs")
+	errUnanswered = errors.New("the log has grown far past its snapshot threshold, because some subscribers have refused the snapshot and the others do not answer")
+	errAllRefused = errors.New("a snapshot is due, and every subscriber has refused it")
+)
 
 // Refusals follows the requests and refusals in the log since the last snapshot. They are not part of the applied state.
 // Unlike a Keeper, it must outlast a quiesced period. The zero value has seen none.
 type Refusals struct {
-	search   *search // nil while no snapshot is requested
-	voidUpTo uint64  // index of the newest last resort that another snapshot has made unnecessary
+	search *search // nil while no snapshot is requested
 }
 
 // search is the search for the producer of one snapshot.
@@ -27,14 +34,9 @@ type search struct {
 	sessions   map[uint64]response
 	round      round
 	last       grouppb.SnapshotRefusal // of the newest request that was refused
-	declined   bool                    // an incomplete copy has refused, which proves that there is state
-	lastResort uint64                  // index of the newest request of that kind
-	pressedAt  uint64                  // the first index after this replica noticed the pressure; 0: there is none
-	wait       wait
-	budget     logBudget
-	changedAt  time.Time // when the last request or refusal was applied
-	dueSince   time.Time // when Continue has first found a request to propose since then
-	proposedAt time.Time // when Continue has proposed a request since then
+	changedAt  time.Time               // when the last request or refusal was applied
+	dueSince   time.Time               // when Continue has first found a request to propose since then
+	proposedAt time.Time               // when Continue has proposed a request since then
 }
 
 // round is a series of requests with one attempt number.
@@ -42,7 +44,7 @@ type round struct {
 	attempt  uint32
 	first    uint64 // index of its first request
 	began    time.Time
-	required bool // a member cannot continue without the snapshot
+	required bool // a member lacks a snapshot
 }
 
 // response is what one session has made of its requests.
@@ -58,10 +60,9 @@ func (rs *Refusals) Requested(st *grouplog.State, o *grouplog.Outcome, now time.
 		return
 	}
 	if rs.search == nil {
-		rs.search = &search{sessions: make(map[uint64]response), budget: logBudget{from: st.LogBytes()}}
+		rs.search = &search{sessions: make(map[uint64]response)}
 	}
 	s := rs.search
-	s.renewAfterLostProducer(st)
 	s.changedAt, s.dueSince, s.proposedAt = now, time.Time{}, time.Time{}
 	if s.round.first == 0 || s.round.attempt != st.Request.Attempt {
 		s.round = round{attempt: st.Request.Attempt, first: st.Request.Index, began: now}
@@ -72,37 +73,61 @@ func (rs *Refusals) Requested(st *grouplog.State, o *grouplog.Outcome, now time.
 	} else {
 		s.noteRequest(o)
 	}
-	if o.LastResort && s.last.Index == 0 { // an announcement has overtaken it
-		rs.voidUpTo = o.Index
-	}
 }
 
 func (s *search) noteRequest(o *grouplog.Outcome) {
 	r := s.sessions[o.Session]
 	r.asked = o.Index
 	s.sessions[o.Session] = r
-	s.round.required = s.round.required || o.Required && !o.Dispensable
-	if o.LastResort {
-		s.lastResort, s.wait = o.Index, wait{}
-	}
+	s.round.required = s.round.required || o.Required
 }
 
 func (s *search) noteRefusal(refusal grouppb.SnapshotRefusal, pending *grouplog.SnapshotRequest) {
 	if r := s.sessions[refusal.Session]; refusal.Index > r.refused {
 		s.sessions[refusal.Session] = response{asked: max(r.asked, refusal.Index), refused: refusal.Index, incomplete: refusal.Incomplete}
 	}
-	s.declined = s.declined || refusal.Incomplete
 	isUnasked := refusal.Index == pending.Index && refusal.Session != pending.Session
 	if refusal.Index > s.last.Index && !isUnasked {
 		s.last = refusal
 	}
 }
 
-// Announced follows an applied announcement. That of a slow producer may come after a request for the last resort.
-func (rs *Refusals) Announced() {
-	if rs.search != nil {
-		*rs = Refusals{voidUpTo: max(rs.voidUpTo, rs.search.lastResort)}
+// Announced follows an applied announcement.
+func (rs *Refusals) Announced() { rs.search = nil }
+
+// WhyUncompacted returns api.GroupStatus.Uncompacted. local is the reason of a refusal on this node, or nil.
+func (rs *Refusals) WhyUncompacted(st *grouplog.State, local error) error {
+	switch {
+	case !st.Sessions.HasProducer():
+		if st.IsSnapshotOverdue() {
+			return errNoProducer
+		}
+	case rs.LastRefuser(st) == 0:
+	case rs.haveAllRefused(st):
+		return explain(errAllRefused, st, local)
+	case st.IsSnapshotOverdue():
+		return explain(errUnanswered, st, local)
 	}
+	return nil
+}
+
+func (rs *Refusals) haveAllRefused(st *grouplog.State) bool {
+	for _, s := range st.Sessions.Live {
+		if !s.IsProxy() && !rs.HasRefused(s.ID) {
+			return false
+		}
+	}
+	return true
+}
+
+func explain(err error, st *grouplog.State, local error) error {
+	if st.IsRotationPending() {
+		err = fmt.Errorf("the key rotation cannot finish: %w", err)
+	}
+	if local != nil {
+		err = fmt.Errorf("%w; on this node, %w", err, local)
+	}
+	return err
 }
 
 // IsRefused reports whether the producer of the pending request has refused it. st may be nil.
@@ -112,8 +137,6 @@ func (rs *Refusals) IsRefused(st *grouplog.State) bool {
 
 // HasRefused reports whether a session has refused any request since the last snapshot.
 func (rs *Refusals) HasRefused(session uint64) bool { return rs.responseOf(session).refused != 0 }
-
-func (rs *Refusals) wasDeclined() bool { return rs.search != nil && rs.search.declined }
 
 func (rs *Refusals) responseOf(session uint64) response {
 	if rs.search == nil {
@@ -145,8 +168,8 @@ func (rs *Refusals) LastRefuser(st *grouplog.State) uint64 {
 
 // Continue proposes the next request of the round, if there is one. It needs a LastRefuser.
 //
-// The replica of that session calls it, because a leader of an older release ignores refusals. The leader calls it too,
-// because that process may have ended, and leaves it the time of one retry.
+// The replica of that session calls it. The leader calls it too, because that process may have ended, and leaves it
+// the time of one retry.
 func (rs *Refusals) Continue(f Facts, c Candidates, retry time.Duration) []Action {
 	s := rs.search
 	request := rs.next(f, c)
@@ -168,44 +191,25 @@ func (rs *Refusals) IsRoundOver(f Facts, c Candidates) bool {
 }
 
 // next returns the request that continues the round, or nil.
+//
+// It names the session that was asked least recently, so that one which never answers does not hide those after it.
+// Among equals the last producer comes first, since it has had the state. Sessions on nodes that are unwell come last.
 func (rs *Refusals) next(f Facts, c Candidates) *grouppb.SnapshotRequest {
 	s, st := rs.search, f.State
-	sessions, isRefused := trustedSessions(st), rs.IsRefused(st)
-	request := &grouppb.SnapshotRequest{Attempt: st.Request.Attempt}
-	if rs.IsLastResort(st.Request.Index) && !isRefused {
+	if !rs.IsRefused(st) {
 		return nil
 	}
-	if s.needsLastResort(f, c, sessions) {
-		if request.Session = s.choose(f, c, sessions, func(r response) bool { return r.incomplete }); request.Session != 0 {
-			request.LastResortAt = st.Index
-			return request
-		}
-	}
-	isPassedOver := s.wait.total > 0 && f.Now.Sub(s.changedAt) >= answerTime+productionTime(st)
-	if !isRefused && !isPassedOver {
-		return nil
-	}
-	request.Session = s.choose(f, c, sessions, func(r response) bool {
-		isOwedARequest := r.asked < s.pressedAt && !r.incomplete
-		return isOwedARequest || isRefused && r.asked < s.round.first
+	nodes := c.withReplica(st)
+	unasked := slices.DeleteFunc(trustedSessions(st), func(session *grouplog.Session) bool {
+		return s.sessions[session.ID].asked >= s.round.first || !isRunning(session, nodes)
 	})
-	if request.Session == 0 {
+	if len(unasked) == 0 {
 		return nil
 	}
-	return request
-}
-
-// choose returns the eligible session that was asked least recently, or 0. That order keeps a session that never
-// answers from hiding the sessions after it. Sessions on nodes that are unwell come last.
-func (s *search) choose(f Facts, c Candidates, sessions []*grouplog.Session, isEligible func(response) bool) uint64 {
-	nodes := c.withReplica(f.State)
-	eligible := slices.DeleteFunc(slices.Clone(sessions), func(session *grouplog.Session) bool {
-		return !isEligible(s.sessions[session.ID]) || !isRunning(session, nodes)
-	})
-	if len(eligible) == 0 {
-		return 0
+	if i := slices.IndexFunc(unasked, func(session *grouplog.Session) bool { return session.ID == st.Announced.Ref.Maker }); i > 0 {
+		unasked = slices.Concat(unasked[i:i+1], unasked[:i], unasked[i+1:])
 	}
-	slices.SortStableFunc(eligible, func(a, b *grouplog.Session) int { return cmp.Compare(s.sessions[a.ID].asked, s.sessions[b.ID].asked) })
-	firstWell := slices.IndexFunc(eligible, func(session *grouplog.Session) bool { return !c.IsUnwell(session.Node) })
-	return eligible[max(firstWell, 0)].ID
+	slices.SortStableFunc(unasked, func(a, b *grouplog.Session) int { return cmp.Compare(s.sessions[a.ID].asked, s.sessions[b.ID].asked) })
+	firstWell := slices.IndexFunc(unasked, func(session *grouplog.Session) bool { return !c.IsUnwell(session.Node) })
+	return NewRequest(unasked[max(firstWell, 0)].ID, st.Request.Attempt, false)
 }

@@ -7,13 +7,16 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
-// maxBackoff bounds the doubling of a producer's time, and of the pause between rounds.
-const maxBackoff = 5
+const (
+	// maxBackoff bounds the doubling of a producer's time, and of the pause between rounds.
+	maxBackoff = 5
+	// slowProduction is the lowest rate, in bytes per second, at which a program is expected to write its state.
+	slowProduction = 8 << 20
+)
 
 // Requests is a leader's record of the snapshots that it has requested. The zero value has none.
 type Requests struct {
 	wanted     bool // a snapshot is needed, although none is due
-	essential  bool // a member cannot continue without it
 	sentAt     time.Time
 	sentBehind uint64 // the end of the log then
 
@@ -28,13 +31,10 @@ type Requests struct {
 // failed would never be passed over while the leadership keeps moving.
 func (r *Requests) Next() Requests { return Requests{pending: r.pending, since: r.since} }
 
-// Want has a snapshot requested, although none is due, because a member cannot continue without it.
-func (r *Requests) Want() { r.wanted, r.essential = true, true }
+// Want has a snapshot requested, although none is due.
+func (r *Requests) Want() { r.wanted = true }
 
-// Suggest is Want for a snapshot that no incomplete copy must produce.
-func (r *Requests) Suggest() { r.wanted = true }
-
-// IsWanted reports whether Want or Suggest was called since the last request.
+// IsWanted reports whether Want was called since the last request.
 func (r *Requests) IsWanted() bool { return r.wanted }
 
 // Failed says that the snapshot for the request at an index will not come.
@@ -74,6 +74,17 @@ type Patience struct {
 	Retry   time.Duration // after a failure; also the least time between two requests
 }
 
+// ExtraProducerTime returns Patience.Extra for the pending request. A producer that hangs looks like a slow one, so the
+// extra time ends when the log since the request has half of the state's size, or when a disk runs low.
+func ExtraProducerTime(f Facts) time.Duration {
+	size := f.State.Announced.Ref.Size
+	extra := time.Duration(max(size-grouplog.SmallState, 0)/slowProduction) * time.Second
+	if extra == 0 || f.State.BytesSinceRequest() >= size/2 || !f.HasSpaceForLog(size) {
+		return 0
+	}
+	return extra
+}
+
 // IsOverdue reports whether the producer of the pending request has had its time. It measures that by this leader's clock:
 // the log's may stall for long, after a leader whose clock was ahead.
 func (r *Requests) IsOverdue(st *grouplog.State, now time.Time, p Patience) bool {
@@ -88,10 +99,10 @@ func (r *Requests) IsOverdue(st *grouplog.State, now time.Time, p Patience) bool
 // NextRound returns when the subscribers are asked again, after all have refused. It needs Refusals.IsRoundOver.
 func (r *Requests) NextRound(f Facts, p Patience) time.Time {
 	round := f.Refusals.search.round
-	if r.essential && !round.required {
+	if r.wanted && !round.required {
 		return f.Now
 	}
-	pause := p.Timeout // each refusal sets a channel subscriber back to the last snapshot
+	pause := p.Timeout // each failure of its provider sets a channel subscriber back to the last snapshot
 	if r.failed >= round.first {
 		pause = p.Retry // a disk has failed, as in IsOverdue
 	}
@@ -107,17 +118,21 @@ func (r *Requests) MaySend(st *grouplog.State, lastIndex uint64, now time.Time, 
 
 // Send returns the request to a producer.
 func (r *Requests) Send(k *Keeper, producer uint64, turn Turn, lastIndex uint64, now time.Time) []Action {
-	request := &grouppb.SnapshotRequest{Session: producer, Attempt: turn.Attempt, Required: r.IsLacked(k)}
-	request.Dispensable = request.Required && !r.essential
-	r.sentAt, r.sentBehind = now, lastIndex
-	r.wanted, r.essential = false, false
+	request := NewRequest(producer, turn.Attempt, r.IsLacked(k))
+	r.sentAt, r.sentBehind, r.wanted = now, lastIndex, false
 	return []Action{Request{request}}
+}
+
+// NewRequest returns a request for a snapshot. Every replica takes a required one. Release 0.13 would force that out of
+// an incomplete copy, unless it is marked as dispensable.
+func NewRequest(producer uint64, attempt uint32, required bool) *grouppb.SnapshotRequest {
+	return &grouppb.SnapshotRequest{Session: producer, Attempt: attempt, Required: required, Dispensable: required}
 }
 
 // Announced learns how long snapshots take. One that comes after the next request shows a producer that is slow, and not
 // stuck. Without more time for that producer, each snapshot would be made several times, or one after the other forever.
 func (r *Requests) Announced(st *grouplog.State, now time.Time, timeout time.Duration) {
-	if r.essential = false; r.since.IsZero() {
+	if r.since.IsZero() {
 		return // this replica has not waited for it
 	}
 	took := r.waited + now.Sub(r.since)

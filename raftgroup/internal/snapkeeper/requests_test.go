@@ -39,12 +39,10 @@ func (s *script) expectNextRound(want time.Time) {
 	}
 }
 
-func TestSuggestedSnapshotIsDispensableUnlessItIsWantedToo(t *testing.T) {
+// Release 0.13 would force a required snapshot out of an incomplete copy, unless it is dispensable.
+func TestWantedSnapshotIsRequiredOnceAndDispensable(t *testing.T) {
 	s := newScript(t, "aaa", 1)
 	s.requests.Want()
-	s.requests.Suggest()
-	s.expect(s.send(), "ask 1 (required)")
-	s.requests.Suggest()
 	s.check(s.requests.IsWanted() && s.requests.IsNeeded(s.state(), &s.keeper), "a snapshot is needed")
 	s.expect(s.send(), "ask 1 (required) (dispensable)")
 	s.expect(s.send(), "ask 1")
@@ -78,16 +76,13 @@ func TestWantEndsThePauseOnce(t *testing.T) {
 	began := s.now
 	s.beginAttempt(9)
 	s.failRound()
-	s.requests.Suggest()
 	s.expectNextRound(began.Add(16 * time.Minute))
 	s.requests.Want()
 	s.expectNextRound(s.now)
 
 	began = s.now
 	s.proposeAll(s.requests.Send(&s.keeper, 1, Turn{Attempt: 10}, s.end().Index, s.now))
-	s.fail()
-	s.expectNext("ask 2")
-	s.failRound() // the pressure has session 1 asked again
+	s.failRound()
 	s.requests.Want()
 	s.expectNextRound(began.Add(16 * time.Minute))
 }

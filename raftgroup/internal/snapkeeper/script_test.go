@@ -29,7 +29,7 @@ type script struct {
 	isLeaderless bool
 	isRotating   bool
 	digests      *divergence.Tally
-	unwell, full id.Node
+	unwell       id.Node
 }
 
 // disk has so many free bytes, and no reserve.
@@ -75,10 +75,8 @@ func (s *script) facts() Facts {
 
 func (s *script) candidates() Candidates {
 	c := Candidates{
-		Empties:  &s.empties,
 		Lag:      func(uint64) (uint64, bool) { return 0, true },
 		IsUnwell: func(n id.Node) bool { return n == s.unwell },
-		IsFull:   func(n id.Node) bool { return n == s.full },
 	}
 	for _, n := range s.nodes {
 		if live, up := s.LiveNode(n.id); up {
@@ -138,7 +136,6 @@ func (s *script) vote(digests string) {
 
 func (s *script) propose(request *grouppb.SnapshotRequest) *grouplog.Outcome {
 	o := s.apply(grouplog.KindSnapshotRequest, request)
-	s.empties.Requested(s.state(), o, s.now)
 	s.refusals.Requested(s.state(), o, s.now)
 	return o
 }
@@ -148,10 +145,6 @@ func (s *script) request(producer uint64) snapshot.Ref {
 	index := s.propose(&grouppb.SnapshotRequest{Session: producer}).Index
 	s.snapshots = append(s.snapshots, index)
 	return snapshot.Ref{Index: index, Term: 1, Commits: s.end().Commits, Maker: producer, Size: stateSize}
-}
-
-func (s *script) answerEmpty(session uint64) {
-	s.propose(&grouppb.SnapshotRequest{Empty: &grouppb.EmptyAnswer{Session: session, Index: s.end().Request.Index}})
 }
 
 func (s *script) announce(ref snapshot.Ref) []Action { return s.announceWith(ref, nil) }
@@ -218,7 +211,7 @@ func (s *script) describe(action Action) string {
 	case Signal:
 		return map[Signal]string{
 			FreeSpace: "free space", TrimLog: "trim", WatchSpace: "watch the disk", WatchWAL: "watch the WAL", AskVotersToFetch: "ask the voters",
-			WantSnapshot: "want another", NeedSnapshot: "need another", RequestShared: "request a shared one",
+			WantSnapshot: "want another", RequestShared: "request a shared one",
 		}[a]
 	case Fetch:
 		return "fetch " + s.name(a.Ref.Index)
@@ -234,11 +227,10 @@ func (s *script) describe(action Action) string {
 		return text
 	case Announce:
 		r := a.Record
-		return "announce " + s.name(r.Ref.Index) + textIf(r.Stateless, " as empty") + textIf(r.Optional != nil, " as optional")
+		return "announce " + s.name(r.Ref.Index) + textIf(r.Optional != nil, " as optional")
 	case Request:
 		r := a.Record
-		return fmt.Sprint("ask ", r.Session) + textIf(r.Poll, " and all others") + textIf(r.LastResortAt != 0, " as the last resort") +
-			textIf(r.Required, " (required)") + textIf(r.Dispensable, " (dispensable)")
+		return fmt.Sprint("ask ", r.Session) + textIf(r.Required, " (required)") + textIf(r.Dispensable, " (dispensable)")
 	}
 	return ""
 }

@@ -61,7 +61,6 @@ type node struct {
 
 	// In its memory.
 	keeper    Keeper
-	empties   Empties
 	pins      map[snapshot.Ref]int
 	applied   uint64
 	replayTo  uint64
@@ -164,7 +163,7 @@ func (w *world) requestSnapshot() {
 }
 
 func (n *node) choose(turn Turn) (uint64, bool) {
-	c := Candidates{Empties: &n.empties, Lag: func(uint64) (uint64, bool) { return 0, true }, IsUnwell: noneUnwell}
+	c := Candidates{Lag: func(uint64) (uint64, bool) { return 0, true }, IsUnwell: noneUnwell}
 	for _, other := range n.nodes {
 		if live, up := n.LiveNode(other.id); up {
 			c.Nodes = append(c.Nodes, live)
@@ -190,7 +189,7 @@ func (n *node) wipe() {
 // start begins with what is on the disk.
 func (n *node) start() {
 	held := n.named[0]
-	n.up, n.keeper, n.empties, n.pins, n.jobs = true, Keeper{}, Empties{}, make(map[snapshot.Ref]int), nil
+	n.up, n.keeper, n.pins, n.jobs = true, Keeper{}, make(map[snapshot.Ref]int), nil
 	n.applied, n.replayTo, n.isWaiting = held.Index, n.last, held.Index != 0 && !n.files[held]
 	if !n.isWaiting {
 		n.keeper.Load(held, n.named[1])
@@ -228,7 +227,7 @@ func (n *node) tick() {
 		n.carryOut(n.keeper.ShortenLog(n.facts()))
 	}
 	if n.keeper.IsReviewDue(n.now) {
-		n.carryOut(n.keeper.Review(n.facts(), Review{Empties: &n.empties}))
+		n.carryOut(n.keeper.Review(n.facts(), Review{}))
 	}
 	n.carryOut(n.keeper.Tick(n.facts()))
 	if n.keeper.MayNeedSpare() {

@@ -91,6 +91,9 @@ func (dl *delivery) askProvider() (data []byte, err error, ok bool) { //nolint:r
 // noteProviderAnswer notes what the provider said at the start. One that failed may hold
 // something.
 func (dl *delivery) noteProviderAnswer(data []byte, err error) {
+	if err == nil {
+		dl.evidence.noteInitial(data)
+	}
 	dl.holdsState.Store(err != nil || len(data) > 0)
 	dl.providerAsked.Store(true)
 }
@@ -140,7 +143,6 @@ func (dl *delivery) callProvider() (data []byte, err error) {
 		return nil, fmt.Errorf("%w: %w", api.ErrProvider, err)
 	}
 	dl.obstacles.provider.Store(nil)
-	dl.evidence.provided.Store(true)
 	if data == nil {
 		data = []byte{}
 	}

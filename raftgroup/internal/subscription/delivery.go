@@ -33,6 +33,7 @@ const (
 	stepWait                    // until the subscription is notified, or the nil is served
 	stepPause                   // something failed and was reported: try again in a while
 	stepAsk                     // ask the provider whether the consumer holds something
+	stepSample                  // ask it only for its result before any delivery, and ignore a failure
 	stepEnd                     // all is delivered
 )
 
@@ -121,6 +122,9 @@ func (d *deliverer) advance() step {
 	d.switched = false
 	d.group.Share(d.cursor.State)
 	dl.deliveredIndex.Store(d.cursor.State.Index)
+	if e.Kind == grouplog.DeliverBase {
+		dl.evidence.noteStored(e.Base) // first: a machine that resumes skips the base
+	}
 	if dl.machine != nil {
 		dl.machine.enter(d.cursor.State, &e, d.cursor.Session)
 	}
@@ -130,11 +134,7 @@ func (d *deliverer) advance() step {
 	case grouplog.DeliverBase:
 		return d.beginRendezvous(&rendezvous{bytes: e.Base, state: d.cursor.State})
 	case grouplog.DeliverMake:
-		if e.ForOthers && dl.obstacles.provider.Load() != nil {
-			dl.obstacles.failedMake.Store(max(dl.obstacles.failedMake.Load(), d.index()))
-			return 0 // another failure would make the consumer reload; the leader's own requests try it again
-		}
-		return d.beginMake(&rendezvous{lastResort: e.LastResort})
+		return d.beginMake(&rendezvous{})
 	}
 	if e.Invited != 0 && e.Invited == d.cursor.Session {
 		if inv := dl.invitation.Load(); inv.isOpenAt(d.index(), dl.env.Clock.Now()) {
@@ -152,6 +152,11 @@ func (d *deliverer) beginMake(r *rendezvous) step {
 		return 0
 	}
 	r.make, r.state, r.maker = true, at, d.cursor.Session
+	s := snapshots{d.delivery.link}
+	if cause := s.knownRefusal(at); cause != nil {
+		s.refusePartial(r, cause)
+		return 0
+	}
 	return d.beginRendezvous(r)
 }
 
@@ -212,19 +217,25 @@ func (d *deliverer) jump(g Source, start bool) step {
 	}
 	// An encrypted snapshot is never empty. If it was truncated to nothing, the load reports that.
 	empty := at.Reader == nil || at.Reader.UserSize() == 0 && (!dl.isKeyed() || !at.State.BaseSet)
+	resumes := dl.machine != nil && at.Reader != nil && dl.machine.resumesAfter(at.State)
+	if resumes {
+		_, _, _ = snapshots{dl.link}.plaintext(at) // it loads nothing, and so would not learn the structure's kind
+	}
 	if at.Reader != nil {
 		snapshots{dl.link}.closeReader(at.Reader) // see rendezvous.newest
 	}
 	switch {
 	case start && empty && !dl.providerAsked.Load():
 		return stepAsk
+	case start && !dl.providerAsked.Load() && !dl.evidence.isTrusted():
+		return stepSample
 	case !start && (at.Reader == nil || at.State.Index <= d.index()):
 		// The log that is missing was let go of by the frame of a newer snapshot, of which the
 		// replica's step has not heard yet that it is durable. The consumer must not go back.
 		return stepPause
 	}
 	d.group, d.cursor.Cipher, d.cursor.Lends = g, dl.newCipher(), dl.machine != nil && dl.machine.borrows
-	if at.Reader == nil || dl.machine != nil && dl.machine.resumesAfter(at.State) {
+	if at.Reader == nil || resumes {
 		d.seek(at.State)
 		return 0
 	}
@@ -316,6 +327,8 @@ func (dl *delivery) drive(d *deliverer) (parked bool) {
 				dl.report(fmt.Errorf("structure %s: %w", dl.cfg.Structure, err))
 			}
 			ok = going
+		case stepSample:
+			_, _, ok = dl.askProvider()
 		case stepEnd:
 			return false
 		}

@@ -30,5 +30,6 @@
 // The leader requests a snapshot through the log. The request's index is the snapshot's position, and it
 // names the producing session. All replicas therefore agree on the position, and a request survives its
 // leader. The producer stops at that entry to capture its state (rendezvous.go). An [Invitation] gives a
-// position in the same way, but leaves no request pending.
+// position in the same way, but leaves no request pending. A result that may be less than the whole state is refused
+// (evidence.go, incomplete.go).
 package subscription

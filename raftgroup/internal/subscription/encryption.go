@@ -1,6 +1,7 @@
 package subscription
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -66,7 +67,16 @@ func (s snapshots) encrypting(at *grouplog.State, write func(io.Writer) error) f
 
 // plaintext returns the user's bytes of a snapshot, with their size.
 func (s snapshots) plaintext(at *LoadPoint) (io.Reader, int64, error) {
-	return s.newCipher().OpenSnapshot(at.State, at.Reader, at.Reader.UserSize())
+	plain, size, err := s.newCipher().OpenSnapshot(at.State, at.Reader, at.Reader.UserSize())
+	if err != nil {
+		return nil, 0, err
+	}
+	head := make([]byte, min(size, int64(kindBytes)))
+	if _, err := io.ReadFull(plain, head); err != nil {
+		return nil, 0, err
+	}
+	s.evidence.noteStored(head)
+	return io.MultiReader(bytes.NewReader(head), plain), size, nil
 }
 
 // failLoad has a snapshot file fetched again, unless the fault is not the file's: its checksums are right.

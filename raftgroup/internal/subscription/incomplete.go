@@ -5,12 +5,10 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/text/redact"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
 // A copy is incomplete once its state machine has dropped data that it does not know (see ability.Dropper).
 // Its snapshot would erase that data for everybody, so it declines requests, and votes on no digest.
-// Package snapkeeper decides when it must produce a snapshot as the last resort.
 
 var errDroppedEncrypted = redact.Safe{Err: errors.New("the copy has dropped a field or change that this program does not know; " +
 	"the structure is encrypted, so the field is not named")}
@@ -27,7 +25,6 @@ func (m *machine) noteDropped(restored bool) {
 		}
 		return
 	}
-	m.lastResortAt = 0 // a snapshot from before this call leaves the new data in the log
 	if m.cfg.Keyring != nil {
 		dropped = errDroppedEncrypted
 	}
@@ -43,23 +40,6 @@ func (m *machine) isIncomplete() bool { return m.obstacles.incomplete.Load() != 
 func (m *machine) decline(index uint64) {
 	m.obstacles.declinedMake.Store(index) // first: the step reads it after failedMake
 	m.obstacles.failedMake.Store(index)
-}
-
-// noteCaptured logs what a snapshot of an incomplete copy loses.
-func (m *machine) noteCaptured(index uint64) {
-	if dropped := m.obstacles.incomplete.Load(); dropped != nil {
-		m.lastResortAt = index
-		m.env.Logger.Error("an incomplete copy produces a snapshot, because the structure needs one and no other subscriber can; "+
-			"the data that this program does not know is dropped permanently", "structure", m.cfg.Structure.String(), "cause", *dropped)
-	}
-}
-
-// followOwnSnapshot makes the copy complete once the group has adopted its snapshot.
-func (m *machine) followOwnSnapshot(at *grouplog.State) {
-	if m.lastResortAt != 0 && m.lastResortAt == at.Announced.Ref.Index {
-		m.lastResortAt = 0
-		m.obstacles.incomplete.Store(nil)
-	}
 }
 
 // DeclinedMake is the index of the last snapshot request that the subscription declined because its copy is incomplete.

@@ -14,10 +14,7 @@ const (
 	maxRefusalRunes = 400
 )
 
-var (
-	errEmptyResult = errors.New("its snapshot is empty, and it has never shown that it keeps a copy")
-	errBroken      = errors.New("its state machine has failed")
-)
+var errBroken = errors.New("its state machine has failed")
 
 // InvitationStage says how far an Invitation has come.
 type InvitationStage uint8
@@ -114,7 +111,7 @@ func (inv *Invitation) lapse() {
 	}
 }
 
-// acceptInvitation is the state machine's decision on an invitation. It never forces an incomplete copy.
+// acceptInvitation is the state machine's decision on an invitation.
 func (m *machine) acceptInvitation(r *rendezvous) bool {
 	switch dropped := m.obstacles.incomplete.Load(); {
 	case m.broken != nil:

@@ -88,6 +88,14 @@ func TestConsumerOfAnInvitation(t *testing.T) {
 	}
 }
 
+// droppingMachine reports what a test sets. The test plays the other calls itself.
+type droppingMachine struct {
+	api.StateMachine
+	dropped error
+}
+
+func (m *droppingMachine) Dropped() error { return m.dropped }
+
 func TestMachineThatCannotServeAnInvitation(t *testing.T) {
 	for name, test := range map[string]struct {
 		dropped error

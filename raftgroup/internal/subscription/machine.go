@@ -31,8 +31,6 @@ type machine struct {
 	broken error       // its too: the state is not known, and nothing is applied any more
 	torn   bool        // its too: Restore was called, and no load has succeeded since
 
-	lastResortAt uint64 // index of its snapshot as an incomplete copy, until that is adopted or it drops more
-
 	writing atomic.Bool    // a snapshot that was captured
 	writer  sync.WaitGroup // does that
 
@@ -45,8 +43,8 @@ type machine struct {
 	digests atomic.Pointer[[]divergence.Vote]
 }
 
-// provide is the provider of a subscription with a state machine: it is asked for
-// the base, before anything is delivered.
+// provide is the provider of a subscription with a state machine: it is asked
+// only before anything is delivered.
 func (m *machine) provide() (_ []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -227,7 +225,7 @@ func (m *machine) capture(r *rendezvous) {
 		m.obstacles.skippedMake.Store(r.state.Index)
 		return // the one before is being written still
 	}
-	if m.isIncomplete() && !r.lastResort {
+	if m.isIncomplete() {
 		m.decline(r.state.Index)
 		return
 	}
@@ -246,7 +244,6 @@ func (m *machine) capture(r *rendezvous) {
 		}
 		return
 	}
-	m.noteCaptured(r.state.Index)
 	m.writing.Store(true)
 	m.goWrite(func() {
 		defer m.writing.Store(false)

@@ -64,7 +64,7 @@ func (m *Manual) Poll() (p []byte, ok, ended bool) {
 	}
 	m.s.delivery.direct.reclaim()
 	p, st := m.d.next()
-	if st == stepAsk {
+	if st == stepAsk || st == stepSample {
 		m.s.delivery.noteProviderAnswer(m.s.delivery.callProvider())
 		p, st = m.d.next()
 	}
@@ -93,7 +93,7 @@ func (m *Manual) driveMachine() (ended bool) {
 			if !m.s.delivery.deliverToMachine(d) {
 				return false
 			}
-		case stepAsk:
+		case stepAsk, stepSample:
 			m.s.delivery.noteProviderAnswer(m.s.delivery.callProvider())
 		case stepEnd:
 			m.finish()

@@ -77,7 +77,6 @@ func (h *highWater) position() api.Position {
 // enter prepares the machine for the delivery e, which led to the state at, and may reduce e.
 func (m *machine) enter(at *grouplog.State, e *grouplog.Delivery, session uint64) {
 	m.reach(at)
-	m.followOwnSnapshot(at)
 	if m.resume.skipping {
 		m.skipEntry(at, e)
 	}

@@ -20,8 +20,6 @@ type rendezvous struct {
 	// make: the state as of the nil, and the session that was asked. A base has its state too.
 	state *grouplog.State
 	maker uint64
-	// make: even an incomplete copy must.
-	lastResort bool
 	// make: nil for a request, which is in the applied state.
 	invitation *Invitation
 

@@ -90,6 +90,36 @@ func (s snapshots) closeReader(r *snapshot.Reader) {
 	}
 }
 
+// storeSnapshot stores what write writes, and has it announced. write is called at most once. A result that may be less
+// than the whole state is refused, which is no failure.
+func (s snapshots) storeSnapshot(g Source, r *rendezvous, write func(io.Writer) error, paced bool) error {
+	err := g.StoreSnapshot(r.state, r.maker, s.encrypting(r.state, s.evidence.judging(r.state.Commits, write)), paced)
+	if errors.Is(err, errUnchanged) {
+		s.refusePartial(r, errUnchanged)
+		return nil
+	}
+	return err
+}
+
+// knownRefusal returns why the snapshot of a state would be refused, if that is known without a call of the program.
+// The call would cost a consumer a nil, and its state changes only with commits.
+func (s snapshots) knownRefusal(at *grouplog.State) error {
+	if commits, cause := s.evidence.lastRefusal(); cause != nil && commits == at.Commits && s.cfg.Machine == nil {
+		return cause
+	}
+	return s.evidence.checkKind()
+}
+
+// refusePartial refuses a snapshot that may be less than the whole state. The error channel gets nothing, because
+// another subscriber usually has the state. If none has, the status says so.
+func (s snapshots) refusePartial(r *rendezvous, cause error) {
+	if s.evidence.noteRefusal(cause, r.state.Commits) {
+		s.env.Logger.Warn("a subscriber's snapshot was refused; a program without a copy should pass a nil provider to SubscribeToDataStructureWith",
+			"structure", s.cfg.Structure.String(), "cause", cause)
+	}
+	s.refuseMake(r, cause)
+}
+
 // failMake reports that the snapshot of a state was not made, so that the leader asks another subscription.
 func (s snapshots) failMake(r *rendezvous, err error) {
 	s.refuseMake(r, err)

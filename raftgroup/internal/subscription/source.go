@@ -45,8 +45,6 @@ type Source interface {
 	OpenSnapshot() (*LoadPoint, error)
 	// StoreSnapshot calls write on the caller's goroutine, and has the result announced to the group.
 	StoreSnapshot(at *grouplog.State, maker uint64, write func(io.Writer) error, paced bool) error
-	// StoreStateless is StoreSnapshot for an empty result, which is announced only if no other subscriber has state.
-	StoreStateless(at *grouplog.State, maker uint64, last LastSnapshot, write func(io.Writer) error) error
 	// Refetch replaces a snapshot file that could not be read.
 	Refetch(ref snapshot.Ref, cause error)
 

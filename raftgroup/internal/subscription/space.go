@@ -29,9 +29,6 @@ func (m *machine) publishSize(d *deliverer) {
 		return
 	}
 	m.size.bytes.Store(size)
-	if size > 0 && d.cursor.State.Commits > 0 {
-		m.evidence.keepsCopy.Store(true)
-	}
 	if first := m.size.index.Swap(d.index()) == 0; first || size <= m.size.woken-sizeStep {
 		m.size.woken = size
 		m.wakeSource()

@@ -55,6 +55,7 @@ func New(env *hostenv.Env, owner Owner, cfg api.SubscriptionConfig) (*Subscripti
 		stop: make(chan struct{}), proposalsEnded: make(chan struct{}), commitsClosed: make(chan struct{}),
 	}
 	l.errs.link = l
+	l.evidence.keepsState = cfg.AllowEmpty
 	s.proposals = Proposals{
 		link: l, delivery: &s.delivery, pumpDone: make(chan struct{}),
 		windowBytes: byteSemaphore{limit: l.cfg.Window, pool: env.Proposals},
@@ -86,6 +87,10 @@ func (s *Subscription) addMachine() {
 	m.slot = sessionSlot{link: l, progress: &m.progress}
 	s.machine, s.delivery.machine, s.proposals.progress = m, &m.machine, &m.progress
 	s.cfg.Provider = m.provide
+	_, l.evidence.checksKind = s.cfg.Machine.(ability.KindChecker)
+	if l.evidence.checksKind || m.sizer != nil || m.dropper != nil { // a Dropper declines while its copy is incomplete
+		l.evidence.keepsState = true
+	}
 	if m.proxy {
 		s.obstacles.failedMake.Store(NeverMakes)
 		s.delivery.providerAsked.Store(true) // it holds no state that a snapshot would have to replace

@@ -73,6 +73,9 @@ func newReplica(f Format, m state) *Replica {
 	return r
 }
 
+// ChecksSnapshotKind implements ability.KindChecker.
+func (r *Replica) ChecksSnapshotKind() {}
+
 // ReadyMadeKind is stored unencrypted beside the key of an encrypted structure.
 func (r *Replica) ReadyMadeKind() string { return r.format.Kind.String() }
 
