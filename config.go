@@ -77,7 +77,7 @@ type Config struct {
 	// because certificates do not protect gossip. A running cluster can switch node by node.
 	SinglePort bool
 	// Listener, if set, accepts the connections of other nodes in place of a socket of the node's own. It implies
-	// SinglePort. If its address is a *net.TCPAddr, that port replaces CopyCatPort. The node closes it at Shutdown, and
+	// SinglePort. If its address reads host:port, that port replaces CopyCatPort. The node closes it at Shutdown, and
 	// when NewCopyCat fails, so each start needs a new one. TLS and the ClusterKey apply on top.
 	Listener net.Listener `json:"-" yaml:"-"`
 	// Dial, if set, makes all connections to other nodes. It implies SinglePort. network is "tcp", and address is another

@@ -111,12 +111,11 @@ func (c *Config) WithDefaults() *Config {
 	return &d
 }
 
-// portOf returns 0 unless a listener has a TCP address.
+// portOf returns 0 unless a listener's address reads host:port. The address may be of the program's own type.
 func portOf(l net.Listener) int {
-	if address, ok := l.Addr().(*net.TCPAddr); ok && address != nil {
-		return address.Port
-	}
-	return 0
+	_, text, _ := net.SplitHostPort(fmt.Sprint(l.Addr()))
+	port, _ := strconv.Atoi(text)
+	return port
 }
 
 func isClusterKey(key []byte) bool { return len(key) == 16 || len(key) == 24 || len(key) == 32 }

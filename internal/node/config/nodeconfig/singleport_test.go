@@ -19,12 +19,22 @@ type listenerAt struct {
 
 func (l listenerAt) Addr() net.Addr { return l.address }
 
+// streamAddress is an address of the program's own type, which can hold a name.
+type streamAddress string
+
+func (streamAddress) Network() string  { return "tcp" }
+func (a streamAddress) String() string { return string(a) }
+
 func TestSinglePortChoosesThePeersPort(t *testing.T) {
 	dial := func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }
 	for want, c := range map[string]Config{
 		"a:7":     {SinglePort: true, CopyCatPort: 7, GossipPort: 7, AdvertiseGossipPort: 9},
 		"a:443":   {Dial: dial, CopyCatPort: 7, AdvertiseCopyCatPort: 443},
 		"a:8":     {Listener: listenerAt{address: &net.TCPAddr{Port: 8}}, CopyCatPort: 7},
+		"a:9":     {Listener: listenerAt{address: streamAddress("db1.example:9")}},
+		"a:10":    {Listener: listenerAt{address: streamAddress("[::1]:10")}, CopyCatPort: 7},
+		"a:11":    {Listener: listenerAt{address: &net.UnixAddr{Name: "/run/app.sock"}}, CopyCatPort: 11},
+		"a:12":    {Listener: listenerAt{address: (*net.TCPAddr)(nil)}, CopyCatPort: 12},
 		"a:11983": {Listener: listenerAt{}},
 	} {
 		c.PeersToContact = []string{"a"}
