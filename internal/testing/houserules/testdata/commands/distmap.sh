@@ -11,7 +11,6 @@ done
 {{/* The program is built into this directory instead of the clone. */}}
 GOFLAGS="${GOFLAGS-} -o=$PWD/distmap" in_clone {{doc $page "go build"}}
 {{doc $page "-node a"}}
-first=$!
 {{doc $page "-node b"}}
 {{doc $page "-node c"}}
 for port in 8001 8002 8003; do await curl -fsS localhost:$port/keys; done
@@ -19,6 +18,8 @@ for port in 8001 8002 8003; do await curl -fsS localhost:$port/keys; done
 has() { test "$({{doc $page "consistent=true"}})" = "$1"; }
 await has meow
 curl -fsS localhost:8002/admin/ >/dev/null
+has_row() { curl -fsS localhost:8002/admin/status.json | grep -q "\"id\":\"$(sed -n 's/.*in the row `\([0-9A-Z]*\)`.*/\1/p' "$ROOT/README.md")\""; }
+await has_row
 
 three_voters() { test "$(copycat status distmap-b | grep -c ' 3/3 ')" = 2; }
 await three_voters
@@ -32,7 +33,11 @@ PATH=$PWD/bin:$PATH
 {{doc $page "copycat put"}}
 test "$({{doc $page "copycat get"}})" = blue
 
+{{/* The guide's first node needs the default ports next. */}}
+{{doc $page "kill $demo"}}
+wait $demo
+
 {{/* The first node has founded the cluster and created the map, so it is the hardest one to lose. */}}
-kill -9 $first
+kill -9 $a
 await curl -fsS -X PUT -d purr localhost:8002/keys/cat
 await has purr
