@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"net"
 	"strings"
 	"time"
 
@@ -44,5 +45,13 @@ func checkServe(args []string) error {
 		first, _, _ := strings.Cut(said.String(), "\n")
 		return fmt.Errorf("%w: %s", copycat.ErrConfig, first)
 	}
-	return (*nodeconfig.Config)(o.config).WithDefaults().Validate()
+	config := (*nodeconfig.Config)(o.config).WithDefaults()
+	if err := config.Validate(); err != nil || len(config.ClusterKey) > 0 || config.Insecure {
+		return err
+	}
+	own, err := net.ResolveIPAddr("ip", config.Hostname)
+	if err != nil {
+		return fmt.Errorf("%w: %w", copycat.ErrConfig, err)
+	}
+	return config.CheckExposure(own.IP.String())
 }
