@@ -32,7 +32,7 @@ func Current() (u User, ok bool) {
 	if err != nil {
 		return 0, false
 	}
-	defer l.Close()
+	defer func() { _ = l.Close() }() // it has accepted nothing
 	u, err = listenerOwner(addrPort(l.Addr()))
 	return u, err == nil && u == User(os.Geteuid())
 }

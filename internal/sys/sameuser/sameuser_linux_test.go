@@ -45,7 +45,7 @@ func expectNext(t *testing.T, l net.Listener, dialed net.Conn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.Close()
+	defer func() { _ = c.Close() }()
 	if got, want := c.RemoteAddr().String(), dialed.LocalAddr().String(); got != want {
 		t.Errorf("accepted %s, want %s", got, want)
 	}
