@@ -11,7 +11,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -43,8 +42,6 @@ type badgerCold struct {
 	readOnly error
 	// unverified has the files of the tables that are left while readOnly is errUnverified. It belongs to the reclaimer.
 	unverified []string
-
-	shareFailed atomic.Bool
 }
 
 // openBadger opens the cold store that is kept in a Badger database in dir,
@@ -110,7 +107,6 @@ func openBehind(gate *compactionGate, mayCompact func(dir string) error) (ColdSt
 	if errors.Is(c.readOnly, errUnverified) {
 		c.unverified = tables
 	}
-	c.share()
 	return c, nil
 }
 
@@ -368,9 +364,7 @@ func (c *badgerCold) Close() error {
 		for c.gate.displaced() != nil {
 			time.Sleep(closePause)
 		}
-		err := contained("close", c.db.Close)
-		c.share()
-		closed <- err
+		closed <- contained("close", c.db.Close)
 	}()
 	for {
 		select {

@@ -49,7 +49,7 @@ func (l *Log) CheckFiles() error {
 		return err
 	}
 	if own := l.cold.badger.Load(); own != nil {
-		note((*own).checkFiles())
+		note((*own).checkAnchor())
 	}
 	if displaced != nil {
 		return l.index.fail("storage", displaced)

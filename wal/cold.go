@@ -86,7 +86,6 @@ type coldFailure struct{ error }
 // because Go compiles the generic types inside Badger again in every package that can reach them from a Log.
 type ownStore interface {
 	checkAnchor() error
-	checkFiles() error
 	tableBytes() uint64
 	holdsAtMost(limit uint64) (bool, error)
 }

@@ -118,9 +118,6 @@ func (r *recovery) repair(names []string, found Findings) error {
 	if found.ColdMissing {
 		l.index.noteColdLost()
 	}
-	if _, inspected := l.fs.(*vfs.Overlay); l.opts.Cold == nil && !inspected {
-		_ = shareBadgerFiles(path.Join(l.dir, coldDirectoryName)) // tried again, and logged, when the store opens
-	}
 	return r.settleTail()
 }
 
