@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 )
 
 // summary prints the first byte of each ID.
@@ -61,8 +63,8 @@ func TestRollCall(t *testing.T) {
 
 func TestNodesThatKeepAVoteComeFirst(t *testing.T) {
 	t.Parallel()
-	here := []gossip.Node{{ID: id.Node{1}, Drained: true}, {ID: id.Node{2}, NonVoting: true}, {ID: id.Node{3}}}
-	if r := callRoll(here, nil, make([]answer, 3), nil); !slices.EqualFunc(r.nodes, []byte{3, 1, 2}, func(o gossip.Node, b byte) bool { return o.ID[0] == b }) {
+	here := []gossip.Node{{ID: id.Node{1}, NonVoting: true}, {ID: id.Node{2}, Drained: true}, {ID: id.Node{3}}, {ID: id.Node{4}, NonVoting: true}}
+	if r := callRoll(here, nil, make([]answer, 4), nil); !slices.EqualFunc(r.nodes, []byte{3, 1, 2, 4}, func(o gossip.Node, b byte) bool { return o.ID[0] == b }) {
 		t.Errorf("got %s", r.summary())
 	}
 }
@@ -84,5 +86,18 @@ func TestOnlyClientsOfThePrimarySiteCount(t *testing.T) {
 		if (len(r.answering) == 1) != c.counts || (len(r.unusable) == 1) != c.counts {
 			t.Errorf("%s: got %s", name, r.summary())
 		}
+	}
+}
+
+func TestSplitOmitsOnlyNodesThatNobodyAwaits(t *testing.T) {
+	t.Parallel()
+	s := &Service{Peers: &peers.View{DataCenter: "b"}}
+	var r rollCall
+	r.nodes, r.answering = s.split([]gossip.Node{
+		{ID: id.Node{5}, DataCenter: "a"}, {ID: id.Node{4}, DataCenter: "a", Left: true}, {ID: id.Node{3}, DataCenter: "a", NonVoting: true},
+		{ID: id.Node{2}, DataCenter: "a", NonVoting: true, Alive: true}, {ID: id.Node{1}, DataCenter: "B"},
+	})
+	if got := r.summary(); !strings.HasPrefix(got, "here [1] answering [2 5] ") {
+		t.Errorf("got %s", got)
 	}
 }

@@ -3,6 +3,7 @@ package promotion
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -93,21 +94,31 @@ func (r *run) plan() ([]verdict, error) {
 
 // decide judges one structure. canJudge says that the record is from the catalog of the latest timeline.
 func (r *run) decide(record catalog.Record, copies []operator.Running, canJudge bool) verdict {
-	latest := r.census.history.Last()
-	e := evidence{structure: record.Structure, record: record, promotion: r.promotion}
-	for _, c := range copies {
+	e := r.census.gather(record, copies, slices.Collect(maps.Values(r.Peers.Incarnations(record.Structure))), canJudge)
+	e.promotion = r.promotion
+	e.uncopied = r.census.neverCopied(record, len(r.silent) > 0, r.Peers.Far)
+	v := judge(e, r.Peers.DataCenter, r.Force)
+	r.note(v)
+	return v
+}
+
+// gather sorts a structure's copies, and the incarnations that gossip tells of, by the latest timeline.
+func (c census) gather(record catalog.Record, copies []operator.Running, rumors []id.Incarnation, canJudge bool) evidence {
+	latest := c.history.Last()
+	e := evidence{structure: record.Structure, record: record}
+	for _, held := range copies {
 		// A node that has missed the last promotion is judged first, as it would be on its return.
-		from := r.census.answers[c.Node].Timeline
+		from := c.answers[held.Node].Timeline
 		isBehind := from.Known && from.History.Last() < latest && from.Joined != latest
-		unrecordedHomebound := isHomebound(c.Options) && !record.Lives()
+		unrecordedHomebound := isHomebound(held.Options) && !record.Lives()
 		isJudged := canJudge && isBehind && !unrecordedHomebound
-		if isJudged && record.Abandons(c.Group.Incarnation, from.History.Last(), latest) {
-			e.abandoned = append(e.abandoned, c)
+		if isJudged && record.Abandons(held.Group.Incarnation, from.History.Last(), latest) {
+			e.abandoned = append(e.abandoned, held)
 		} else {
-			e.copies = append(e.copies, c)
+			e.copies = append(e.copies, held)
 		}
 	}
-	for _, rumor := range r.Peers.Incarnations(record.Structure) {
+	for _, rumor := range rumors {
 		// The catalog names all that earlier timelines have left, so their other rebuilds are abandoned.
 		if rumor.Recovery < catalog.FirstTimeline || rumor.Recovery >= latest {
 			e.rumored = append(e.rumored, rumor)
@@ -116,15 +127,12 @@ func (r *run) decide(record catalog.Record, copies []operator.Running, canJudge 
 	if record.Structure == catalog.ID {
 		e.rumored = append(e.rumored, id.Incarnation{Birth: catalog.Incarnation.Birth, Recovery: latest})
 	}
-	e.uncopied = len(r.silent) == 0 && r.census.neverCopied(record, r.Peers.Far) && !shardset.MayBeRestored(record)
-	v := judge(e, r.Peers.DataCenter, r.Force)
-	r.note(v)
-	return v
+	return e
 }
 
 // neverCopied reports whether the surveyed nodes prove that their site has never had any of a structure's log.
-func (c census) neverCopied(record catalog.Record, isElsewhere func(id.Node) bool) bool {
-	if !record.Lives() || record.Incarnation.Recovery != 0 {
+func (c census) neverCopied(record catalog.Record, someAreSilent bool, isElsewhere func(id.Node) bool) bool {
+	if someAreSilent || !record.Lives() || record.Incarnation.Recovery != 0 || shardset.MayBeRestored(record) {
 		return false
 	}
 	beganElsewhere := true

@@ -142,3 +142,11 @@ func TestRemainingVoters(t *testing.T) {
 		}
 	}
 }
+
+func TestFewestIgnoresNodesWithoutACount(t *testing.T) {
+	t.Parallel()
+	left, err := sumRemoval("gone", []removalAnswer{{Known: true}, {FewestVoters: 3}, {FewestVoters: 5}, {}})
+	if left.FewestVoters != 3 || err != nil {
+		t.Errorf("got %d voters and %v, want 3", left.FewestVoters, err)
+	}
+}

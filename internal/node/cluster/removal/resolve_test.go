@@ -83,7 +83,7 @@ func TestNamesakes(t *testing.T) {
 	}{
 		"down":                    {surveyed(first, "cid", clusterstatus.Offline), known, namesakes{down: []id.Node{first}}},
 		"another name":            {surveyed(first, "bob", clusterstatus.Offline), nil, namesakes{}},
-		"silent":                  {surveyed(first, "cid", clusterstatus.Unreachable), nil, namesakes{alive: []id.Node{first}, isSilent: true}},
+		"silent":                  {append(surveyed(first, "cid", clusterstatus.Unreachable), surveyed(second, "cid", clusterstatus.Up)...), nil, namesakes{alive: []id.Node{first, second}, isSilent: true}},
 		"missing from the survey": {surveyed(first, "cid", clusterstatus.Up), known, namesakes{alive: []id.Node{first}, down: []id.Node{second}}},
 	} {
 		c.want.name = "cid"
