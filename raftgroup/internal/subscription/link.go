@@ -2,6 +2,7 @@ package subscription
 
 import (
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -75,13 +76,22 @@ func (l *link) wakeSource() {
 }
 
 // explainLeaderless is an error with, where the subscription's group has no leader, who is
-// missing for one.
+// missing for one. It also names a Restore that fails.
 func (l *link) explainLeaderless(err error) error {
+	err = l.explainUnloaded(err)
 	g := l.source()
 	if g == nil {
 		return err
 	}
 	return l.owner.ExplainLeaderless(g.Status(), err)
+}
+
+// explainUnloaded adds the cause to the error of a wait, while the state machine cannot load its snapshot.
+func (l *link) explainUnloaded(err error) error {
+	if cause := l.obstacles.failedLoad.Load(); cause != nil {
+		return fmt.Errorf("%w; the snapshot does not load: %w", err, *cause)
+	}
+	return err
 }
 
 // report puts a warning on the error channel; it never blocks.

@@ -408,9 +408,11 @@ func (m *machine) replaceState(from io.Reader) error {
 	m.torn, m.resume.skipping = true, false
 	if err := m.call("Restore", func() error { return m.cfg.Machine.Restore(from) }); err != nil {
 		m.obstacles.failedRestores.Add(1)
+		m.obstacles.failedLoad.Store(&err)
 		return err
 	}
 	m.obstacles.failedRestores.Store(0)
+	m.obstacles.failedLoad.Store(nil)
 	m.noteDropped(true)
 	return nil
 }

@@ -24,6 +24,7 @@ type obstacles struct {
 
 	incomplete     atomic.Pointer[error] // what the copy has dropped
 	failedRestores atomic.Int32          // calls of Restore since the last one that succeeded
+	failedLoad     atomic.Pointer[error] // the error of the last of those calls
 }
 
 // reloadLoop is how many loads without catching up count as a loop. One is normal, and a burst of

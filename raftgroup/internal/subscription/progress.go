@@ -42,7 +42,7 @@ func (p *progress) awaitIndex(ctx context.Context, index uint64) error {
 	p.awaitApplied(r)
 	if p.link.env.Tasks.Await(ctx, r.done) != nil {
 		p.forgetRead(r)
-		return ctx.Err()
+		return p.link.explainUnloaded(ctx.Err())
 	}
 	return r.err
 }
