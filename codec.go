@@ -24,15 +24,18 @@ func DefaultCodec[T any]() Codec[T] {
 	return JSONCodec[T]{}
 }
 
-// JSONCodec is the Codec of encoding/json. Encode refuses a value that would lose data: invalid UTF-8, an
-// integer beyond 2^53 in an `any`, a value in any other interface type, or a field that another one hides.
-// It skips unexported fields, unless a struct has no others. An `any` comes back as JSON's own types, such
-// as float64 for a number, and an empty map with omitempty as nil.
+// JSONCodec is the Codec of encoding/json. Encode refuses a value that would lose data, and names the field: an unexported
+// field that is not zero, invalid UTF-8, an integer beyond 2^53 in an `any`, a value in any other interface type, or a
+// field that another one hides. It does not check fields tagged `json:"-"`, the locks of package sync, the internal fields
+// of a generated protobuf message, or the inside of a type with its own methods for JSON or text, such as time.Time.
+//
+// An `any` comes back as JSON's own types, such as float64 for a number, an empty map with omitempty as nil, and two
+// pointers to one object as two objects. A state must not need these conversions: see TypedMachine.StateCodec.
 type JSONCodec[T any] struct{}
 
 // Encode implements Codec.
 func (JSONCodec[T]) Encode(value T) ([]byte, error) {
-	return roundtrip.Marshal(value, roundtrip.SameData)
+	return roundtrip.Marshal(value)
 }
 
 // Decode implements Codec.

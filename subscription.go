@@ -109,6 +109,9 @@ func (r *subscribeRequest) subscribe(cc CopyCat, id *ID) (*Subscription, error) 
 		_ = sub.Unsubscribe(r.ctx) // it ends even if ctx has
 		return nil, fmt.Errorf("subscribe: %w", err)
 	}
+	if typed, ok := r.StateMachine.(completenessChecker); ok {
+		sub.sub = completeReads{sub.sub, typed, sub.id}
+	}
 	return sub, nil
 }
 

@@ -6,31 +6,35 @@ import (
 	"context"
 	"errors"
 	"fmt"
-
-	"github.com/copycat-replication/copycat/internal/node"
 )
 
 // ErrCodec means that a Codec could not encode or decode a value. It wraps the codec's error.
 var ErrCodec = errors.New("codec failed")
+
+// ErrCopyIncomplete means that the copy of a TypedMachine has dropped a value or skipped a change that this version of the
+// program does not know, so that its answer could be wrong. The text names the field or the change. See TypedMachine.DiscardUnknown.
+var ErrCopyIncomplete = errors.New("the copy is incomplete")
 
 // TypedMachine describes a state machine with state S, changes C and results R. Only Apply is required.
 // A snapshot encodes the whole state while changes wait, so implement StateMachine for a large one.
 //
 // It has no timers and receives no session events: Apply runs only when a change commits. To act at a deadline,
 // or when a session ends, implement StateMachine with [TimerHandler] or [SessionObserver].
+//
+// To import a state, encode it with the StateCodec, and pass the bytes to [CreateFromSnapshot].
 type TypedMachine[S, C, R any] struct {
 	// Apply makes one change, under the rules of StateMachine.Apply. c.First and c.Position are its own.
 	Apply func(state *S, change C, c Commit) R
-	// Initial returns the state of a new structure. The default is the zero value. With JSON, a snapshot that is
-	// older than a map field restores it with the entries that Initial gives it, which must be the same in every process.
-	// Such a map is restored empty if it is tagged omitempty or omitzero. A field tagged `json:"-"` is restored as zero.
+	// Initial returns the state of a new structure. The default is the zero value. With JSON, a field that a snapshot
+	// lacks is restored as zero, except that a map is made if Initial makes it. A field tagged `json:"-"` is always zero.
 	//
-	// Give a map that you add to an existing structure no entries here, and set them with a change. The log is
-	// replayed on those entries, so a later edit of them rewrites history and can drop acknowledged changes.
+	// The log is never replayed on data that only Initial has, because an edit of that data would rewrite history. So a
+	// copy does not load if Initial gives entries to a map that the snapshot lacks, or returns any data for a structure that
+	// began without a state. Set such data with a change instead.
 	Initial func() S
-	// StateCodec must keep all of the state. The default is DefaultCodec. A state that JSONCodec would
-	// not bring back exactly, such as one with an int in an `any` or with an unexported field that is not
-	// tagged `json:"-"`, gets no snapshot: Errors reports ErrCodec, and new copies apply the log instead.
+	// StateCodec must keep all of the state. The default is DefaultCodec. A state that JSONCodec would refuse or convert,
+	// such as one with an int in an `any`, or with two pointers, maps or slices that share memory, gets no snapshot:
+	// Errors reports ErrCodec with the field, and new copies apply the log instead.
 	StateCodec Codec[S]
 	// ChangeCodec is DefaultCodec by default. A copy skips a change that it cannot decode: see DiscardUnknown.
 	ChangeCodec Codec[C]
@@ -40,9 +44,9 @@ type TypedMachine[S, C, R any] struct {
 	// a field on purpose.
 	//
 	// Without it, a copy is incomplete once it has skipped a change that it cannot decode, or dropped a JSON field that
-	// has a value. It keeps running, raises ConditionCopyIncomplete, and leaves snapshots to other subscribers. If none
-	// of them can produce one, it does so after 448 MiB of further changes, or when a disk is nearly full, a key is rotated or
-	// a replica cannot continue otherwise. Fields are not checked with another codec, or inside a type that has its own JSON methods.
+	// is not null. It raises ConditionCopyIncomplete, and produces no snapshot. Unless all that it has dropped was zero or empty,
+	// it also fails Propose and all reads but LocalRead with ErrCopyIncomplete. Send still works.
+	// Fields are not checked with another codec, or inside a type that has its own JSON methods.
 	DiscardUnknown bool
 }
 
@@ -62,20 +66,24 @@ func (m TypedMachine[S, C, R]) Subscribe(ctx context.Context, cc CopyCat, id *ID
 	if err != nil {
 		return nil, err
 	}
-	if sub != nil { // cc may be a mock
-		machine.newMaps.LogTo(node.Logger(sub).With("structure", id.String()))
-	}
 	return &Typed[S, C, R]{sub, machine}, nil
 }
 
-// Propose is Subscription.Propose. After ErrCodec the change has had no effect.
+// Propose is Subscription.Propose. After ErrCodec the change has had no effect. ErrCopyIncomplete comes with
+// ErrNeverCommitted, or with ErrNoResult if the copy became incomplete while the change was being committed.
 func (t *Typed[S, C, R]) Propose(ctx context.Context, change C) (result R, err error) {
 	data, err := t.encode(change)
 	if err != nil {
 		return result, err
 	}
+	if err := t.machine.checkComplete(); err != nil {
+		return result, &ProposalError{Structure: t.id, Proposal: data, Err: fmt.Errorf("%w: %w", ErrNeverCommitted, err)}
+	}
 	applied, err := t.Subscription.Propose(ctx, data)
 	r, _ := applied.(typedResult[R])
+	if errors.Is(r.err, ErrCopyIncomplete) {
+		return result, &ProposalError{Structure: t.id, Proposal: data, Err: fmt.Errorf("%w: %w", ErrNoResult, r.err)}
+	}
 	return r.value, cmp.Or(err, r.err)
 }
 
@@ -104,7 +112,7 @@ func (t *Typed[S, C, R]) encode(change C) ([]byte, error) {
 }
 
 // View calls read once the state is as current as level requires. Changes wait meanwhile. read must
-// not change the state, keep references into it, or call t. The errors are those of Subscription.Read.
+// not change the state, keep references into it, or call t. The errors are those of Subscription.Read, and ErrCopyIncomplete.
 func (t *Typed[S, C, R]) View(ctx context.Context, level ReadLevel, read func(state S)) error {
 	if read == nil {
 		return fmt.Errorf("%w: View needs a function", ErrInvalidOptions)
@@ -114,6 +122,9 @@ func (t *Typed[S, C, R]) View(ctx context.Context, level ReadLevel, read func(st
 	}
 	t.machine.mu.RLock()
 	defer t.machine.mu.RUnlock()
+	if err := t.machine.checkComplete(); err != nil && level != LocalRead { // a change may have followed the barrier
+		return fmt.Errorf("structure %s: %w", t.id, err)
+	}
 	read(t.machine.state)
 	return nil
 }

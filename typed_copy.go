@@ -23,11 +23,10 @@ type typedCopy[S, C, R any] struct {
 
 	initial bool // state is what Initial returned
 
+	json *roundtrip.StateCodec[S] // replaces a StateCodec that is JSONCodec
 	// The shapes are nil unless the codec is JSON.
 	stateShape, changeShape *roundtrip.Shape
-	dropped                 error // see ability.Dropper
-
-	newMaps roundtrip.NewMapWarnings
+	losses
 }
 
 var _ ability.Dropper = (*typedCopy[int, int, int])(nil)
@@ -39,7 +38,7 @@ func newTypedCopy[S, C, R any](spec TypedMachine[S, C, R]) *typedCopy[S, C, R] {
 	spec.StateCodec, spec.ChangeCodec = cmp.Or(spec.StateCodec, DefaultCodec[S]()), cmp.Or(spec.ChangeCodec, DefaultCodec[C]())
 	m := &typedCopy[S, C, R]{spec: spec, state: spec.Initial(), initial: true}
 	if _, isJSON := spec.StateCodec.(JSONCodec[S]); isJSON {
-		m.spec.StateCodec, m.stateShape = roundtrip.NewStateCodec(spec.Initial, m.newMaps.Add), roundtrip.ShapeOf[S]()
+		m.json, m.stateShape = roundtrip.NewStateCodec(m.state), roundtrip.ShapeOf[S]()
 	}
 	if _, isJSON := spec.ChangeCodec.(JSONCodec[C]); isJSON {
 		m.changeShape = roundtrip.ShapeOf[C]()
@@ -47,37 +46,12 @@ func newTypedCopy[S, C, R any](spec TypedMachine[S, C, R]) *typedCopy[S, C, R] {
 	return m
 }
 
-// Dropped implements ability.Dropper.
-func (m *typedCopy[S, C, R]) Dropped() error { return m.dropped }
-
-// droppedFromChange describes what decoding a change has dropped. It omits the codec's error, which may quote a value.
-func (m *typedCopy[S, C, R]) droppedFromChange(number uint64, data []byte, decodeErr error) error {
-	if decodeErr == nil {
-		if field, found := m.changeShape.Unknown(data, roundtrip.SameData); found {
-			return fmt.Errorf("change %d has the field %.200q, which this program does not know", number, field)
-		}
-		return nil
-	}
-	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](decodeErr); ok && mismatch.Field != "" {
-		return fmt.Errorf("change %d was skipped, because its field %.200q has another type in this program", number, mismatch.Field)
-	}
-	return fmt.Errorf("change %d was skipped, because this program cannot decode it", number)
-}
-
-// droppedFromState describes what decoding a snapshot has dropped.
-func (m *typedCopy[S, C, R]) droppedFromState(data []byte) error {
-	if field, found := m.stateShape.Unknown(data, roundtrip.SameState); found {
-		return fmt.Errorf("the state has the field %.200q, which this program does not know", field)
-	}
-	return nil
-}
-
 type typedResult[R any] struct {
 	value R
 	err   error
 }
 
-// typedHeader begins each snapshot. It tells a state that encodes to no bytes from no state at all.
+// typedHeader begins each snapshot but an imported one. It tells a state that encodes to no bytes from no state at all.
 const typedHeader = "typed/1\n"
 
 // initialMark follows the JSON of an initial state that JSON would alter. It is white space, which builds
@@ -114,12 +88,12 @@ func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 			c.Position = raftgroup.ChangePosition(call, uint32(i+1))
 		}
 		change, err := m.decode(data)
-		if m.dropped == nil && !m.spec.DiscardUnknown {
-			m.dropped = m.droppedFromChange(c.First, data, err)
+		if !m.spec.DiscardUnknown {
+			m.noteChange(c.First, data, m.changeShape, err)
 		}
 		r := typedResult[R]{err: err}
 		if err == nil {
-			r.value = m.spec.Apply(&m.state, change, c)
+			r.value, r.err = m.spec.Apply(&m.state, change, c), m.checkComplete()
 		}
 		results[i] = r
 		c.First++
@@ -128,14 +102,13 @@ func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 }
 
 func (m *typedCopy[S, C, R]) Capture() (func(io.Writer) error, error) {
-	data, err := m.spec.StateCodec.Encode(m.state)
-	if _, strict := m.spec.StateCodec.(*roundtrip.StateCodec[S]); err != nil && strict && m.initial {
-		data, err = initialJSON(m.state)
+	if m.dropped != nil { // the engine asks only if a wrapper has hidden Dropped
+		return nil, fmt.Errorf("%w: %w", ErrCopyIncomplete, m.dropped)
 	}
+	data, err := m.encodeState()
 	if err != nil {
 		return nil, fmt.Errorf("%w: encode state: %w", ErrCodec, err)
 	}
-	m.dropped = nil
 	return func(w io.Writer) error {
 		if _, err := io.WriteString(w, typedHeader); err != nil {
 			return err
@@ -145,36 +118,62 @@ func (m *typedCopy[S, C, R]) Capture() (func(io.Writer) error, error) {
 	}, nil
 }
 
+func (m *typedCopy[S, C, R]) encodeState() ([]byte, error) {
+	if m.json == nil {
+		return m.spec.StateCodec.Encode(m.state)
+	}
+	data, err := m.json.Encode(&m.state)
+	if err != nil && m.initial {
+		return initialJSON(m.state)
+	}
+	return data, err
+}
+
+var errNoInitialState = errors.New("the structure began without a state, because a writer or another program subscribed first, " +
+	"and the data that Initial returns could rewrite history; leave that data out of Initial, and set it in Apply")
+
+// decodeState also reports whether the state is a result of Initial.
+func (m *typedCopy[S, C, R]) decodeState(encoded []byte) (state S, initial bool, err error) {
+	if m.json == nil {
+		state, err = m.spec.StateCodec.Decode(encoded)
+		return state, false, err
+	}
+	if bytes.HasSuffix(encoded, []byte(initialMark)) {
+		own := m.spec.Initial()
+		if same, err := initialJSON(own); err == nil && bytes.Equal(same, encoded) {
+			return own, true, nil
+		}
+	}
+	state, err = m.json.Decode(encoded)
+	return state, false, err
+}
+
 func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
 	data, err := io.ReadAll(from)
 	if err != nil {
 		return err
 	}
 	var state S
-	var dropped error
-	initial := len(data) == 0
-	switch encoded, ok := bytes.CutPrefix(data, []byte(typedHeader)); {
-	case initial:
-		state = m.spec.Initial()
-	case !ok:
-		return fmt.Errorf("%w: the snapshot was not written by a TypedMachine", ErrCodec)
-	default:
-		if state, err = m.spec.StateCodec.Decode(encoded); err != nil {
-			return fmt.Errorf("%w: decode state: %w", ErrCodec, err)
+	var initial bool
+	encoded, isTyped := bytes.CutPrefix(data, []byte(typedHeader))
+	if len(data) > 0 {
+		state, initial, err = m.decodeState(encoded)
+	}
+	fromStub := err == nil && !isTyped && m.json != nil && roundtrip.IsBlank(state) // such as {} or null
+	if len(data) == 0 || fromStub {
+		if state, initial = m.spec.Initial(), true; !roundtrip.IsBlank(state) {
+			err = errNoInitialState
 		}
-		if !m.spec.DiscardUnknown {
-			dropped = m.droppedFromState(encoded)
-		}
-		if _, strict := m.spec.StateCodec.(*roundtrip.StateCodec[S]); strict && bytes.HasSuffix(encoded, []byte(initialMark)) {
-			own := m.spec.Initial()
-			if same, err := initialJSON(own); err == nil && bytes.Equal(same, encoded) {
-				state, initial = own, true
-			}
-		}
+	}
+	if err != nil {
+		return fmt.Errorf("%w: decode state: %w", ErrCodec, err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.state, m.initial, m.dropped = state, initial, dropped
+	m.state, m.initial = state, initial
+	if !m.spec.DiscardUnknown {
+		m.noteState(encoded, m.stateShape)
+	}
 	return nil
 }
 

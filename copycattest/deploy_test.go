@@ -9,10 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -43,11 +44,11 @@ func deploy[S, C, R any](t *testing.T, c *copycattest.Simulation, m copycat.Type
 	return got(m.Subscribe(t.Context(), c.Start(0), copycat.NamedID("bank")))(t)
 }
 
-// compact proposes a change 30 times, which makes a snapshot due.
+// compact sends a change 30 times, which makes a snapshot due. An incomplete copy can still send.
 func compact[S, C, R any](t *testing.T, sub *copycat.Typed[S, C, R], change C) {
 	t.Helper()
 	for range 30 {
-		got(sub.Propose(t.Context(), change))(t)
+		check(t, sub.Send(t.Context(), change))
 		time.Sleep(time.Second)
 	}
 }
@@ -75,9 +76,18 @@ func withTypes[S, C any]() copycat.TypedMachine[S, C, int] {
 	return copycat.TypedMachine[S, C, int]{Apply: func(*S, C, copycat.Commit) int { return 0 }}
 }
 
-func expectUnloadable(t *testing.T, c *copycattest.Simulation, sub *copycat.Subscription) {
+func expectNamed(t *testing.T, err, want error, text string) {
 	t.Helper()
-	rig.Is(t, sub.ReadBarrier(within(t, 10*time.Second)), context.DeadlineExceeded)
+	if !errors.Is(err, want) || !strings.Contains(err.Error(), text) {
+		t.Errorf("the error is %v; want %v with %q", err, want, text)
+	}
+}
+
+func expectUnloadable(t *testing.T, c *copycattest.Simulation, sub *copycat.Subscription, cause string) {
+	t.Helper()
+	err := sub.ReadBarrier(within(t, 10*time.Second))
+	rig.Is(t, err, context.DeadlineExceeded)
+	expectNamed(t, err, copycat.ErrCodec, cause)
 	expectCondition(t, c, copycat.ConditionProviderFailed)
 	rig.Equal(t, waitHealthy(c.Node(0), time.Second) != nil, true)
 	probe := httptest.NewRecorder()
@@ -101,40 +111,78 @@ func TestDeployAddsAndRemovesAField(t *testing.T) {
 	})
 }
 
-// lineCounter counts the lines of a log that contain a text.
-type lineCounter struct {
-	text  string
-	lines atomic.Int32
+func TestFirstDeployIsRolledBack(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		compact(t, deploy(t, c, v2), paymentV2{Account: "alice", Amount: 10})
+		rig.Equal(t, bankStatus(t, c).Snapshot > 0, true)
+		rig.Equal(t, stateOf(t, deploy(t, c, v1)).Balances["alice"], 300)
+		expectComplete(t, c.Node(0))
+	})
 }
 
-func (c *lineCounter) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte(c.text)) {
-		c.lines.Add(1)
-	}
-	return len(line), nil
-}
+type limitedBank struct{ Balances, Limits map[string]int }
 
-func TestDeployAddsAMapWithDefaults(t *testing.T) {
-	type bank struct{ Balances, Limits map[string]int }
-	limited := copycat.TypedMachine[bank, paymentV1, int]{
-		Initial: func() bank { return bank{map[string]int{}, map[string]int{"payment": 1000}} },
-		Apply: func(b *bank, p paymentV1, _ copycat.Commit) int {
-			b.Balances[p.Account] += min(p.Amount, b.Limits["payment"])
+// limited rejects a payment above the limit, if there is one.
+func limited(initial map[string]int) copycat.TypedMachine[limitedBank, paymentV1, int] {
+	return copycat.TypedMachine[limitedBank, paymentV1, int]{
+		Initial: func() limitedBank { return limitedBank{map[string]int{}, maps.Clone(initial)} },
+		Apply: func(b *limitedBank, p paymentV1, _ copycat.Commit) int {
+			if limit, ok := b.Limits["payment"]; !ok || p.Amount <= limit {
+				b.Balances[p.Account] += p.Amount
+			}
 			return b.Balances[p.Account]
 		},
 	}
-	warnings := &lineCounter{text: "field=Limits"}
-	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
-		compact(t, deploy(t, c, v1), paymentV1{"alice", 10})
-		sub := deploy(t, c, limited)
-		rig.Equal(t, stateOf(t, sub), bank{map[string]int{"alice": 300}, map[string]int{"payment": 1000}})
-		rig.Equal(t, warnings.lines.Load(), 1)
+}
 
-		compact(t, sub, paymentV1{})
-		rig.Equal(t, stateOf(t, deploy(t, c, limited)).Limits["payment"], 1000)
-		rig.Equal(t, warnings.lines.Load(), 1) // the new snapshot has the map
-	}, func(cfg *copycat.Config) {
-		cfg.SnapshotEntries, cfg.Logger = deploySnapshotEntries, slog.New(slog.NewTextHandler(warnings, nil))
+func TestDeployAddsAMapWithDefaults(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		got(deploy(t, c, v1).Propose(t.Context(), paymentV1{"alice", 3000}))(t)
+		expectUnloadable(t, c, deploy(t, c, limited(map[string]int{"payment": 1000})).Subscription, `lacks the map "Limits"`)
+		rig.Is(t, copycat.TakeSnapshot(within(t, time.Minute), c.Node(0), copycat.NamedID("bank")), copycat.ErrNoSnapshot)
+		rig.Equal(t, stateOf(t, deploy(t, c, limited(map[string]int{}))), limitedBank{map[string]int{"alice": 3000}, map[string]int{}})
+	})
+}
+
+func TestDeployEditsInitial(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		got(deploy(t, c, limited(map[string]int{"payment": 1000})).Propose(t.Context(), paymentV1{"alice", 800}))(t)
+		rig.Equal(t, stateOf(t, deploy(t, c, limited(map[string]int{"payment": 500}))).Balances["alice"], 800)
+	})
+}
+
+func TestDeployFindsAStructureWithoutAnInitialState(t *testing.T) {
+	stub := func() ([]byte, error) { return []byte("null"), nil }
+	for _, provider := range []copycat.SnapshotProvider{nil, stub} {
+		deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+			writer := got(copycat.SubscribeToDataStructureWith(t.Context(), c.Node(0), copycat.NamedID("bank"), provider))(t)
+			writer.Proposals() <- []byte(`{"Account":"alice","Amount":800}`)
+			time.Sleep(2 * time.Second)
+			expectUnloadable(t, c, deploy(t, c, limited(map[string]int{"payment": 500})).Subscription, "Initial")
+			rig.Equal(t, stateOf(t, deploy(t, c, limited(map[string]int{}))).Balances["alice"], 800)
+		})
+	}
+}
+
+func TestDeployImportsAState(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		state := limitedBank{map[string]int{"alice": 70}, map[string]int{"payment": 20}}
+		createBank(t, c, got(copycat.DefaultCodec[limitedBank]().Encode(state))(t))
+		machine := limited(map[string]int{"payment": 5})
+		rig.Equal(t, got(deploy(t, c, machine).Propose(t.Context(), paymentV1{"alice", 10}))(t), 80)
+		check(t, copycat.TakeSnapshot(within(t, time.Minute), c.Node(0), copycat.NamedID("bank")))
+		rig.Equal(t, got(deploy(t, c, machine).Propose(t.Context(), paymentV1{"alice", 10}))(t), 90)
+	})
+}
+
+func TestDeployRefusesTheScalarsOfInitialAfterAStub(t *testing.T) {
+	type quota struct{ Limit int }
+	machine := withTypes[quota, int]()
+	machine.Initial = func() quota { return quota{1000} }
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		createBank(t, c, []byte("{}"))
+		sub := deploy(t, c, machine)
+		expectNamed(t, rig.Err(sub.Propose(within(t, 10*time.Second), 1)), copycat.ErrCodec, "leave that data out of Initial")
 	})
 }
 
@@ -160,7 +208,7 @@ func TestDeployRenamesAField(t *testing.T) {
 		compact(t, deploy(t, c, v1), paymentV1{"alice", 10})
 		mistaken := deploy(t, c, withTypes[renamed, paymentV1]())
 		compact(t, mistaken, paymentV1{"alice", 10})
-		rig.Equal(t, len(stateOf(t, mistaken).Accounts), 0)
+		expectNamed(t, mistaken.ReadBarrier(t.Context()), copycat.ErrCopyIncomplete, `"Balances"`)
 		expectCondition(t, c, copycat.ConditionCopyIncomplete)
 		rig.Equal(t, stateOf(t, deploy(t, c, v1)).Balances["alice"], 600)
 
@@ -176,14 +224,17 @@ func TestDeployRetypesAField(t *testing.T) {
 		expectCondition(t, c, copycat.ConditionCopyIncomplete)
 
 		compact(t, deploy(t, c, v1), paymentV1{"alice", 10})
-		expectUnloadable(t, c, deploy(t, c, withTypes[struct{ Balances map[string]string }, paymentV1]()).Subscription)
+		expectUnloadable(t, c, deploy(t, c, withTypes[struct{ Balances map[string]string }, paymentV1]()).Subscription, "Balances")
 		rig.Equal(t, stateOf(t, deploy(t, c, v1)).Balances["alice"], 310)
 	})
 }
 
 func TestDeployAddsAKindOfChange(t *testing.T) {
 	type oldChange struct{ Op string }
-	type newChange struct{ Op, Freeze string }
+	type newChange struct {
+		Op     string
+		Freeze string `json:",omitzero"`
+	}
 	newer := copycat.TypedMachine[bool, newChange, int]{Apply: func(frozen *bool, c newChange, _ copycat.Commit) int {
 		*frozen = *frozen || c.Op == "freeze" || c.Freeze != ""
 		return 0
@@ -223,10 +274,10 @@ func TestDeployChangesTheCodec(t *testing.T) {
 		got(deploy(t, c, v1).Propose(t.Context(), paymentV1{"alice", 10}))(t)
 		m := v1
 		m.ChangeCodec = gobCodec[paymentV1]{}
-		rig.Equal(t, stateOf(t, deploy(t, c, m)).Balances["alice"], 0)
+		expectNamed(t, deploy(t, c, m).ReadBarrier(t.Context()), copycat.ErrCopyIncomplete, "change 1 was skipped")
 		expectCondition(t, c, copycat.ConditionCopyIncomplete)
 		m.StateCodec = gobCodec[bankV1]{}
-		expectUnloadable(t, c, deploy(t, c, m).Subscription)
+		expectUnloadable(t, c, deploy(t, c, m).Subscription, "decode state")
 
 		for _, writesJSON := range []bool{true, false, true} { // two deploys and a rollback
 			m.StateCodec, m.ChangeCodec = gobCodec[bankV1]{true, writesJSON}, gobCodec[paymentV1]{true, writesJSON}
@@ -329,10 +380,12 @@ func afterAnOldSnapshot[S, C any](t *testing.T, newer copycat.TypedMachine[S, C,
 }
 
 func TestDeployAddsADerivedField(t *testing.T) {
-	type bank struct{ Payments int }
+	type bank struct {
+		Payments int `json:",omitzero"`
+	}
 	type payment struct {
 		Amount  int
-		Counted bool
+		Counted bool `json:",omitzero"`
 	}
 	counting := func(always bool) copycat.TypedMachine[bank, payment, int] {
 		return copycat.TypedMachine[bank, payment, int]{Apply: func(b *bank, p payment, _ copycat.Commit) int {
@@ -352,36 +405,28 @@ func TestDeployAddsADerivedField(t *testing.T) {
 }
 
 func TestDeploySetsAPointerToZero(t *testing.T) {
-	type limit struct { // the state, and also the change
-		Limit    *int
-		HasLimit bool
-	}
+	type limit struct{ Limit *int } // the state, and also the change
 	newer := copycat.TypedMachine[limit, limit, int]{Apply: func(state *limit, change limit, _ copycat.Commit) int {
 		*state = cmp.Or(change, *state)
 		return 0
 	}}
-	state, noticed := afterAnOldSnapshot(t, newer, limit{Limit: new(0)})
-	rig.Equal(t, state.Limit, nil)
-	rig.Equal(t, noticed, false)
-
-	state, noticed = afterAnOldSnapshot(t, newer, limit{new(0), true})
+	state, noticed := afterAnOldSnapshot(t, newer, limit{new(0)})
 	rig.Equal(t, state.Limit, new(0))
 	rig.Equal(t, noticed, true)
 }
 
-// unsetFieldsCount reports whether v1 is incomplete after an empty change of type C.
-func unsetFieldsCount[C any](t *testing.T) (incomplete bool) {
+// expectAfterUnsetFields checks whether v1 is incomplete after an empty change of type C, and the error of its reads.
+func expectAfterUnsetFields[C any](t *testing.T, incomplete bool, want error) {
 	t.Helper()
 	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
 		var unset C
 		got(deploy(t, c, withTypes[bankV1, C]()).Propose(t.Context(), unset))(t)
-		stateOf(t, deploy(t, c, withTypes[bankV1, paymentV1]()))
-		incomplete = hasCondition(c, copycat.ConditionCopyIncomplete)
+		rig.Is(t, deploy(t, c, withTypes[bankV1, paymentV1]()).ReadBarrier(t.Context()), want)
+		rig.Equal(t, hasCondition(c, copycat.ConditionCopyIncomplete), incomplete)
 	})
-	return incomplete
 }
 
-func TestDeployAddsAnArrayOrAQuotedNumber(t *testing.T) {
+func TestDeployAddsAFieldWithoutATag(t *testing.T) {
 	type array struct{ ID [16]byte }
 	type quoted struct {
 		Cents int64 `json:",string"`
@@ -390,9 +435,10 @@ func TestDeployAddsAnArrayOrAQuotedNumber(t *testing.T) {
 		ID    [16]byte `json:",omitzero"`
 		Cents int64    `json:",string,omitzero"`
 	}
-	rig.Equal(t, unsetFieldsCount[array](t), true)
-	rig.Equal(t, unsetFieldsCount[quoted](t), true)
-	rig.Equal(t, unsetFieldsCount[omitted](t), false)
+	expectAfterUnsetFields[struct{ Note string }](t, true, nil)
+	expectAfterUnsetFields[array](t, true, copycat.ErrCopyIncomplete)
+	expectAfterUnsetFields[quoted](t, true, copycat.ErrCopyIncomplete)
+	expectAfterUnsetFields[omitted](t, false, nil)
 }
 
 // divergesBesideV1 reports whether a version with the state S diverges from v1, if each digest is the JSON of the state.
@@ -420,7 +466,8 @@ func TestDeployAddsAFieldUnderAJSONDigest(t *testing.T) {
 		Notes    map[string]string `json:",omitempty"`
 		Payments int               `json:",omitzero"`
 	}
-	rig.Equal(t, divergesBesideV1(t, func() bankV2 { return bankV2{Notes: map[string]string{}} }), true)
+	type untagged struct{ Balances, Notes map[string]int }
+	rig.Equal(t, divergesBesideV1(t, func() untagged { return untagged{} }), true)
 	rig.Equal(t, divergesBesideV1(t, func() omitted { return omitted{Notes: map[string]string{}} }), false)
 }
 

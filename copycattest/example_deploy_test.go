@@ -29,13 +29,13 @@ var v1 = copycat.TypedMachine[bankV1, paymentV1, int]{
 
 type bankV2 struct {
 	Balances map[string]int
-	Notes    map[string]string // new
+	Notes    map[string]string `json:",omitempty"` // new
 }
 
 type paymentV2 struct {
 	Account string
 	Amount  int
-	Note    string // new
+	Note    string `json:",omitzero"` // new
 }
 
 var v2 = copycat.TypedMachine[bankV2, paymentV2, int]{
@@ -99,7 +99,7 @@ func expectComplete(t *testing.T, nodes ...copycat.CopyCat) {
 type paymentV3 struct {
 	Account string
 	Amount  int
-	Rules   int // 0 in old changes; the second deploy sends 1
+	Rules   int `json:",omitzero"` // 0 in old changes; the second deploy sends 1
 }
 
 func applyWithRules(b *bankV1, p paymentV3, _ copycat.Commit) (accepted bool) {
@@ -121,8 +121,8 @@ func TestNewBuildOnOldData(t *testing.T) {
 
 		bank, err := v2.Subscribe(ctx, cc, id)
 		check(t, err)
-		check(t, bank.ReadBarrier(ctx)) // fails if the snapshot does not load, or Apply panics
-		expectComplete(t, cc)           // fails if a field or a change was dropped
+		check(t, bank.ReadBarrier(ctx)) // fails if the snapshot does not load, Apply panics, or a value or a change was dropped
+		expectComplete(t, cc)           // fails if the copy could produce no snapshot
 		balance, err := bank.Propose(ctx, paymentV2{"alice", 10, "rent"})
 		if err != nil || balance != 310 {
 			t.Errorf("the balance is %d: %v", balance, err)

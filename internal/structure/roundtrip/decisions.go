@@ -4,9 +4,9 @@ package roundtrip
 //
 //   - A scan of the JSON finds unknown fields, instead of a strict decoder. That decoder copies each change and
 //     snapshot, and cannot tell an empty field from one with a value.
-//   - A map that a snapshot lacks gets the entries that Initial gives it. Left nil, it makes a program panic that
-//     writes into it. Left empty, it hides the defaults from a program that fills a nil map. This rule is frozen:
-//     releases have acknowledged changes under all three rules, and the stored data does not say which. A snapshot
-//     right after such a restore would make a wrong replay permanent.
+//   - A snapshot that lacks a map that Initial fills is refused. Releases have acknowledged changes on a nil map, on an
+//     empty one and on Initial's entries, and the stored data does not say which. Each guess drops someone's changes.
+//   - Only a state is refused for shared memory, or for another type in an `any`. A restored copy would behave unlike a
+//     running one. A change or a stored value is decoded by every reader, so all see the same data.
 //   - A map tagged json:"-" is restored as nil, even if Initial makes it. Programs rebuild such an index when they find
 //     it nil. An empty one would give wrong answers silently.

@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// survives reports, without decoding it, that the JSON of a value of type t passes verify under SameData.
+// survives reports, without decoding it, that the JSON of a value of type t passes verify under sameData.
 // False means only that verify must decide.
 func survives(t reflect.Type, data []byte) bool {
 	mayHaveReplaced := bytes.Contains(data, []byte(`\ufffd`)) || bytes.Contains(data, []byte("\ufffd"))

@@ -133,7 +133,7 @@ func TestShortcutAcceptsOnlyWhatTheFullCheckAccepts(t *testing.T) {
 			if err != nil {
 				continue
 			}
-			altered := json.Unmarshal(data, back.Interface()) != nil || SameData.compare(value, back.Elem()) != nil
+			altered := json.Unmarshal(data, back.Interface()) != nil || new(comparison).compare(value, back.Elem()) != nil
 			switch accepted := survives(typ, data); {
 			case accepted && altered:
 				t.Fatalf("the shortcut accepts %#v, which JSON alters: %s", value, data)
@@ -154,7 +154,7 @@ func TestValueTooDeepToDecodeIsRefused(t *testing.T) {
 	for range 10_001 {
 		deep = chain{new(deep)}
 	}
-	if _, err := Marshal(deep, SameData); err == nil {
+	if _, err := Marshal(deep); err == nil {
 		t.Error("Marshal accepts it")
 	}
 }
@@ -166,14 +166,41 @@ func TestPlainValueIsNotDecoded(t *testing.T) {
 		Limits  map[string]*float64
 	}
 	value := order{"a", []string{"web", "gift"}, map[string]*float64{"day": new(1.5)}}
-	allocations := func(rule Rule) float64 {
+	allocations := func(marshal func(order) ([]byte, error)) float64 {
 		return testing.AllocsPerRun(100, func() {
-			if _, err := Marshal(value, rule); err != nil {
+			if _, err := marshal(value); err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	if short, full := allocations(SameData), allocations(SameState); short > full/2 {
+	if short, full := allocations(Marshal), allocations(marshalState); short > full/2 {
 		t.Errorf("%v allocations, and %v with the full check", short, full)
+	}
+}
+
+// BenchmarkMarshal compares the check of a plain value with the bare encoder, and times that of a state.
+func BenchmarkMarshal(b *testing.B) {
+	type order struct {
+		Account string
+		Amount  int
+		Tags    []string
+	}
+	value, state := order{"account-1", 250, []string{"web", "gift"}}, map[int]*order{}
+	for i := range 10_000 {
+		state[i] = &order{"account-1", i, []string{"web", "gift"}}
+	}
+	for name, marshal := range map[string]func() ([]byte, error){
+		"json":  func() ([]byte, error) { return json.Marshal(new(value)) },
+		"plain": func() ([]byte, error) { return Marshal(value) },
+		"state": func() ([]byte, error) { return marshalState(state) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				if _, err := marshal(); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
 	}
 }

@@ -2,61 +2,67 @@
 //
 // It decodes what it has encoded and compares the two. Fields tagged `json:"-"` are not compared. Neither
 // are types with an UnmarshalJSON or UnmarshalText method, which define their own equivalence, except as the keys of a state.
-// Under [SameData] it spares that work for a plain type, whose values JSON can alter only by replacing invalid UTF-8.
+// [Marshal] spares that work for a plain type, whose values JSON can alter only by replacing invalid UTF-8.
 //
 // It also handles JSON that another version of a type has written: see [Shape.Unknown] and [StateCodec].
 package roundtrip
 
 import (
 	"bytes"
-	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"reflect"
 	"strconv"
 	"strings"
-	"sync"
 	"unicode/utf8"
 )
 
-// Rule says how closely the decoded value must match.
-type Rule int
+// rule says how closely the decoded value must match. No rule lets data be lost.
+type rule int
 
 const (
-	// SameData accepts JSON's usual conversions. An `any` may come back as another type that holds the same
-	// data, empty may become nil, and a struct with exported fields may lose its unexported ones.
-	SameData Rule = iota
-	// SameState accepts only that an empty slice becomes nil. Code that runs on either value behaves the same.
-	SameState
+	// sameData accepts JSON's usual conversions: an `any` may come back as another type that holds the same
+	// data, empty may become nil, and an object with two references may become two objects.
+	sameData rule = iota
+	// sameState accepts only that an empty slice becomes nil. Code that runs on either value behaves the same.
+	sameState
+	// encodedOnly is for the content of an `any` that comes back as another type. It is compared with itself,
+	// which finds what the encoder skips.
+	encodedOnly
 )
 
 var (
 	errUTF8       = errors.New("JSON replaces invalid UTF-8; use []byte")
 	errLost       = errors.New("JSON does not bring this value back")
 	errKey        = errors.New("JSON brings this key back as a different one; avoid invalid UTF-8, and keep a time in UTC")
-	errUnexported = errors.New("JSON skips unexported fields")
+	errUnexported = errors.New(`JSON skips unexported fields; export this one, or tag it json:"-" if it may be lost`)
 )
 
-// Marshal returns the JSON of value, or an error that names the part that JSON would alter.
-func Marshal[T any](value T, rule Rule) ([]byte, error) {
+// Marshal returns the JSON of a change or a stored value, or an error that names the part that JSON would lose.
+func Marshal[T any](value T) ([]byte, error) {
 	data, err := json.Marshal(&value) // by address, which finds a MarshalJSON with a pointer receiver
 	if err != nil {
 		return nil, err
 	}
-	if rule == SameData && survives(reflect.TypeFor[T](), data) {
+	if survives(reflect.TypeFor[T](), data) {
 		return data, nil
 	}
-	return verify(&value, data, rule)
+	return verify(&value, data, sameData, json.Unmarshal)
 }
 
 // verify returns data if it decodes to value.
-func verify[T any](value *T, data []byte, rule Rule) ([]byte, error) {
+func verify[T any](value *T, data []byte, r rule, unmarshal func([]byte, any) error) ([]byte, error) {
 	var back T
-	if err := json.Unmarshal(data, &back); err != nil {
+	if err := unmarshal(data, &back); err != nil {
 		return nil, fmt.Errorf("%v cannot be decoded again: %w", reflect.TypeFor[T](), err)
 	}
-	if d := rule.compare(reflect.ValueOf(value).Elem(), reflect.ValueOf(&back).Elem()); d != nil {
+	c := comparison{rule: r}
+	d := c.compare(reflect.ValueOf(value), reflect.ValueOf(&back))
+	if d == nil && c.memory.findShared() {
+		d = c.compare(reflect.ValueOf(value), reflect.ValueOf(&back)) // names the field
+	}
+	if d != nil {
 		return nil, fmt.Errorf("(%v)%s: %w", reflect.TypeFor[T](), d.path, d.err)
 	}
 	// This covers what compare does not enter: the encoder escapes U+FFFD only where it replaces a byte.
@@ -83,12 +89,24 @@ func differs(same bool, err error) *difference {
 	return &difference{err: err}
 }
 
-// compare returns the first difference between a value and its decoded copy. It descends only where the copy
-// has something, so it ends on a cyclic value too.
-func (r Rule) compare(a, b reflect.Value) *difference {
+// comparison is one walk over a value and its decoded copy.
+type comparison struct {
+	rule     rule
+	memory   memory // of the value, under sameState
+	pointers int    // that lead to the current part
+}
+
+// maxPointers ends a cycle under encodedOnly. The other rules descend only where the decoded copy has something.
+const maxPointers = 1000
+
+// compare returns the first difference between a value and its decoded copy.
+func (c *comparison) compare(a, b reflect.Value) *difference {
 	t := describe(a.Type())
-	if t.trusted {
+	if c.rule == encodedOnly && encodesItself(a) || c.rule != encodedOnly && t.trusted {
 		return nil
+	}
+	if c.rule == sameState && !c.memory.claim(a) {
+		return &difference{err: errShared}
 	}
 	switch a.Kind() {
 	case reflect.String:
@@ -96,45 +114,50 @@ func (r Rule) compare(a, b reflect.Value) *difference {
 			return &difference{err: errUTF8}
 		}
 	case reflect.Pointer:
-		if a.IsNil() || b.IsNil() {
-			return differs(a.IsNil() || r == SameData && a.Elem().IsZero(), errLost)
-		}
-		return r.compare(a.Elem(), b.Elem())
+		return c.comparePointers(a, b)
 	case reflect.Interface:
-		return r.compareDynamic(a.Elem(), b.Elem())
+		return c.compareDynamic(a.Elem(), b.Elem())
 	case reflect.Struct:
-		if t.opaque {
-			return differs(a.IsZero(), errUnexported)
-		}
-		return r.compareFields(t, a, b)
+		return c.compareFields(t, a, b)
 	case reflect.Slice, reflect.Array:
-		return r.compareElements(a, b)
+		return c.compareElements(a, b)
 	case reflect.Map:
-		return r.compareMaps(a, b)
+		return c.compareMaps(a, b)
 	case reflect.Func, reflect.Chan: // in a field that the encoder has left out
 		return differs(a.IsNil(), errLost)
 	}
 	return differs(a.Equal(b), errLost)
 }
 
+func (c *comparison) comparePointers(a, b reflect.Value) *difference {
+	switch {
+	case a.IsNil():
+		return nil
+	case b.IsNil():
+		return differs(c.rule == sameData && isBlank(a.Elem(), nil), errLost)
+	case c.rule == encodedOnly && c.pointers > maxPointers:
+		return &difference{err: errLost}
+	}
+	c.pointers++
+	defer func() { c.pointers-- }()
+	return c.compare(a.Elem(), b.Elem())
+}
+
 // compareDynamic compares the contents of two interfaces.
-func (r Rule) compareDynamic(a, b reflect.Value) *difference {
+func (c *comparison) compareDynamic(a, b reflect.Value) *difference {
 	switch {
 	case !a.IsValid():
 		return nil
 	case b.IsValid() && a.Type() == b.Type():
-		return r.compare(a, b)
-	case r == SameState:
+		return c.compare(a, b)
+	case c.rule == sameState:
 		return &difference{err: fmt.Errorf("JSON does not keep the type %v in an interface", a.Type())}
 	}
-	if inner := reflect.Indirect(a); inner.IsValid() && describe(inner.Type()).opaque && !inner.IsZero() && isEmptyObject(b) {
-		return &difference{err: errUnexported}
+	if err := checkIntegers(a); err != nil {
+		return &difference{err: err}
 	}
-	err := checkIntegers(a)
-	return differs(err == nil, err)
+	return (&comparison{rule: encodedOnly}).compare(a, a)
 }
-
-func isEmptyObject(v reflect.Value) bool { return v.Kind() == reflect.Map && v.Len() == 0 }
 
 // checkIntegers refuses a value whose JSON has an integer that a float64 would round.
 func checkIntegers(v reflect.Value) error {
@@ -154,17 +177,16 @@ func checkIntegers(v reflect.Value) error {
 	return nil
 }
 
-func (r Rule) compareFields(t *typeInfo, a, b reflect.Value) *difference {
+func (c *comparison) compareFields(t *typeInfo, a, b reflect.Value) *difference {
 	for _, f := range t.fields {
 		x, y := a.FieldByIndex(f.Index), b.FieldByIndex(f.Index)
 		var d *difference
-		switch inlined := f.Anonymous && reflect.Indirect(x).Kind() == reflect.Struct; {
-		case inlined && r == SameData && describe(reflect.Indirect(x).Type()).opaque:
-		case inlined && r == SameData && y.Kind() == reflect.Pointer && y.IsNil(): // it had no field to encode
-		case inlined || f.IsExported():
-			d = r.compare(x, y)
-		case r == SameState:
-			d = differs(x.IsZero() || x.Comparable() && x.Equal(y), errUnexported) // the type's own methods may keep it
+		if inlined := f.Anonymous && reflect.Indirect(x).Kind() == reflect.Struct; inlined || f.IsExported() {
+			d = c.compare(x, y)
+		} else {
+			keptByOwnMethod := c.rule != encodedOnly && !y.IsZero()
+			isSpareLock := c.rule != sameState && x.Kind() == reflect.Pointer && isSync(f.Type.Elem()) // Apply would find it nil
+			d = differs(x.IsZero() || keptByOwnMethod || isSpareLock, errUnexported)
 		}
 		if d != nil {
 			return d.under("." + f.Name)
@@ -173,7 +195,7 @@ func (r Rule) compareFields(t *typeInfo, a, b reflect.Value) *difference {
 	return nil
 }
 
-func (r Rule) compareElements(a, b reflect.Value) *difference {
+func (c *comparison) compareElements(a, b reflect.Value) *difference {
 	if a.Len() != b.Len() {
 		return &difference{err: errLost}
 	}
@@ -181,68 +203,27 @@ func (r Rule) compareElements(a, b reflect.Value) *difference {
 		return differs(bytes.Equal(a.Bytes(), b.Bytes()), errLost)
 	}
 	for i := range a.Len() {
-		if d := r.compare(a.Index(i), b.Index(i)); d != nil {
+		if d := c.compare(a.Index(i), b.Index(i)); d != nil {
 			return d.under("[" + strconv.Itoa(i) + "]")
 		}
 	}
 	return nil
 }
 
-func (r Rule) compareMaps(a, b reflect.Value) *difference {
-	if r == SameState && !a.IsNil() && b.IsNil() {
+func (c *comparison) compareMaps(a, b reflect.Value) *difference {
+	if c.rule == sameState && !a.IsNil() && b.IsNil() {
 		return &difference{err: errors.New("JSON brings an omitted map back as nil")}
 	}
 	for key, value := range a.Seq2() {
-		d := r.compare(key, key) // finds invalid UTF-8
+		d := c.compare(key, key) // finds invalid UTF-8
 		if other := b.MapIndex(key); d == nil && other.IsValid() {
-			d = r.compare(value, other)
+			d = c.compare(value, other)
 		} else if d == nil {
-			d = differs(r == SameData && describe(key.Type()).trusted, errKey)
+			d = differs(c.rule == sameData && describe(key.Type()).trusted, errKey)
 		}
 		if d != nil {
 			return d.under(fmt.Sprintf("[%.64q]", fmt.Sprint(key)))
 		}
 	}
 	return differs(a.Len() == b.Len(), errLost)
-}
-
-// typeInfo is what compare needs to know about a type.
-type typeInfo struct {
-	trusted bool                  // not compared
-	opaque  bool                  // a struct of which JSON sees no field
-	fields  []reflect.StructField // of a struct, without those that hold no data
-}
-
-var typeInfos sync.Map // from reflect.Type to *typeInfo
-
-func describe(t reflect.Type) *typeInfo {
-	if known, ok := typeInfos.Load(t); ok {
-		return known.(*typeInfo)
-	}
-	info := &typeInfo{trusted: unmarshals(t) || t == reflect.TypeFor[json.Number]()}
-	if t.Kind() == reflect.Struct {
-		info.opaque = !info.trusted
-		protobuf := reflect.PointerTo(t).Implements(reflect.TypeFor[interface{ ProtoMessage() }]())
-		for f := range t.Fields() {
-			if f.Tag.Get("json") == "-" || isLock(f.Type) || protobuf && !f.IsExported() {
-				info.opaque = false
-				continue
-			}
-			info.fields = append(info.fields, f)
-			info.opaque = info.opaque && !f.IsExported() && !f.Anonymous
-			// The method of an embedded type, such as time.Time, drops the other fields.
-			info.trusted = info.trusted && (!f.Anonymous || !unmarshals(f.Type))
-		}
-	}
-	typeInfos.Store(t, info)
-	return info
-}
-
-func unmarshals(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	return p.Implements(reflect.TypeFor[json.Unmarshaler]()) || p.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
-}
-
-func isLock(t reflect.Type) bool {
-	return t == reflect.TypeFor[sync.Mutex]() || t == reflect.TypeFor[sync.RWMutex]() || t == reflect.TypeFor[sync.Once]()
 }

@@ -9,10 +9,15 @@ import (
 	"math"
 	"math/big"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/gogo/protobuf/types"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/apipb"
 )
 
 // verdict is what the rules make of a value.
@@ -20,16 +25,19 @@ type verdict int
 
 const (
 	kept      verdict = iota // both accept it
-	converted                // only SameData accepts it
+	converted                // only a state is refused
 	altered                  // both refuse it
 )
+
+func marshalState[S any](state S) ([]byte, error) { return new(StateCodec[S]).Encode(&state) }
 
 // check also requires the bytes of encoding/json, and that an error contains where.
 func check[T any](t *testing.T, value T, want verdict, where string) {
 	t.Helper()
 	plain, _ := json.Marshal(&value)
-	for rule, accepts := range map[Rule]bool{SameData: want != altered, SameState: want == kept} {
-		data, err := Marshal(value, rule)
+	for rule, marshal := range map[rule]func(T) ([]byte, error){sameData: Marshal[T], sameState: marshalState[T]} {
+		accepts := want == kept || want == converted && rule == sameData
+		data, err := marshal(value)
 		switch {
 		case accepts && (err != nil || !bytes.Equal(data, plain)):
 			t.Errorf("rule %d: %s, %v; want %s", rule, data, err, plain)
@@ -98,16 +106,131 @@ func TestConversionsChangeAState(t *testing.T) {
 	check(t, box[any]{inner{A: 1}}, converted, ".V")
 	check(t, box[any]{time.Now()}, converted, ".V")
 	check(t, box[any]{(*int)(nil)}, converted, ".V")
-	check(t, []inner{{}, {1, 2}}, converted, "[1].b: JSON skips unexported")
 	check(t, omit[map[int]int]{map[int]int{}}, converted, "as nil")
 	check(t, box[*[]int]{new([]int)}, converted, ".V")
-	check(t, struct {
-		*slog.Logger
-		N int
-	}{slog.New(slog.DiscardHandler), 1}, converted, ".Logger")
+}
+
+// stamps keeps an unexported field that cannot be compared, by methods that replace those of its embedded type.
+type stamps struct {
+	time.Time
+	zones []string
+}
+
+func (s stamps) MarshalJSON() ([]byte, error)     { return json.Marshal(s.zones) }
+func (s *stamps) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, &s.zones) }
+
+func TestUnexportedDataIsRefused(t *testing.T) {
+	const skipped = ": JSON skips unexported"
+	check(t, []inner{{}, {1, 2}}, altered, "[1].b"+skipped)
+	check(t, map[string]*inner{"k": {1, 2}}, altered, `["k"].b`+skipped)
+	check(t, struct{ inner }{inner{1, 2}}, altered, ".inner.b"+skipped)
+	check(t, struct{ secret }{secret{1}}, altered, ".secret.n"+skipped)
+	check(t, struct{ at time.Time }{time.Now()}, altered, ".at"+skipped)
+	check(t, struct{ on *bool }{new(false)}, altered, ".on"+skipped)
+	check(t, struct{ *slog.Logger }{slog.New(slog.DiscardHandler)}, altered, ".Logger")
+	check(t, stamps{zones: []string{"CET"}}, kept, "")
+
+	for _, dynamic := range []any{inner{1, 2}, &inner{1, 2}, []box[any]{{inner{1, 2}}}, *big.NewInt(7)} {
+		if _, err := Marshal(box[any]{dynamic}); !errors.Is(err, errUnexported) {
+			t.Errorf("a %T in an any: %v", dynamic, err)
+		}
+	}
+	check(t, box[any]{[]any{big.NewInt(7), box[text]{text{"a"}}, []big.Int{*big.NewInt(7)}}}, converted, ".V")
+
 	cycle := &ring{N: 1}
 	cycle.ring = cycle
-	check(t, cycle, converted, ".ring")
+	check(t, cycle, altered, ".ring")
+	check(t, box[any]{cycle}, altered, ".V")
+}
+
+func TestSyncTypesHoldNoData(t *testing.T) {
+	var busy struct {
+		N     int
+		Lock  *sync.RWMutex
+		once  sync.Once
+		group sync.WaitGroup
+		pool  sync.Pool
+		cache sync.Map
+	}
+	busy.Lock = new(sync.RWMutex)
+	busy.Lock.RLock()
+	busy.once.Do(func() { busy.group.Add(1) })
+	busy.pool.Put(new(1))
+	check(t, &busy, kept, "")
+	busy.cache.Store(1, 1)
+	check(t, &busy, altered, ".cache")
+
+	held := new(sync.Mutex)
+	held.Lock()
+	check(t, struct{ mu *sync.Mutex }{held}, converted, ".mu") // Apply would find it nil
+	check(t, struct{ *sync.Mutex }{held}, converted, ".Mutex")
+}
+
+func TestGeneratedMessagesAreKept(t *testing.T) {
+	google := &apipb.Api{Name: "a", Methods: []*apipb.Method{{Name: "m"}}}
+	if _, err := proto.Marshal(google); err != nil { // which sets the unexported fields
+		t.Fatal(err)
+	}
+	check(t, google, kept, "")
+	check(t, box[any]{google}, converted, ".V")
+	check(t, &types.Api{Name: "a", Methods: []*types.Method{{Name: "m"}}, XXX_sizecache: 7}, kept, "")
+	check(t, struct {
+		*apipb.Api
+		state int
+	}{google, 1}, altered, ".state")
+}
+
+func TestSharedMemoryChangesAState(t *testing.T) {
+	const shared = ": another pointer, map or slice"
+	type pair[A, B any] struct {
+		A A
+		B B
+	}
+	one, list, index := &inner{A: 1}, []inner{{A: 1}, {A: 2}}, map[string]int{}
+	check(t, pair[*inner, map[string]*inner]{one, map[string]*inner{"k": one}}, converted, `.B["k"]`+shared)
+	check(t, pair[*inner, *int]{one, &one.A}, converted, ".B"+shared)
+	check(t, pair[[]inner, *inner]{list, &list[1]}, converted, ".B"+shared)
+	check(t, [][]inner{list, list[1:]}, converted, "[1]"+shared)
+	check(t, []map[string]int{index, {}, index}, converted, "[2]"+shared)
+	check(t, slices.Repeat([]*big.Int{big.NewInt(1)}, 3), converted, "[1]"+shared)
+	own := new(pair[int, *int])
+	own.B = &own.A
+	if _, err := new(StateCodec[pair[int, *int]]).Encode(own); !errors.Is(err, errShared) {
+		t.Errorf("a pointer to a field of the state: %v", err)
+	}
+
+	now := time.Now().In(time.FixedZone("CET", 3600))
+	check(t, []time.Time{now, now}, kept, "")
+	check(t, [][]inner{list[:1], list[1:], list[:0]}, kept, "")
+	check(t, []*struct{}{{}, {}}, kept, "")
+	check(t, []map[string]int{{}, {}, nil, nil}, kept, "")
+}
+
+func TestIsBlank(t *testing.T) {
+	type state struct {
+		Names []string
+		Parts *box[map[string]int]
+		Limit *int
+		Next  *state
+		cache []int `json:"-"`
+	}
+	cycle := new(state)
+	cycle.Next = cycle
+	for i, c := range []struct {
+		value state
+		blank bool
+	}{
+		{state{}, true},
+		{state{Names: []string{}, Parts: &box[map[string]int]{map[string]int{}}, cache: []int{1}}, true},
+		{state{Names: []string{""}}, false},
+		{state{Parts: &box[map[string]int]{map[string]int{"a": 0}}}, false},
+		{state{Limit: new(0)}, false},
+		{*cycle, false},
+	} {
+		if IsBlank(c.value) != c.blank {
+			t.Errorf("case %d: want %t", i, c.blank)
+		}
+	}
 }
 
 func TestAlteredValuesAreRefused(t *testing.T) {

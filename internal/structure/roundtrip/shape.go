@@ -3,8 +3,6 @@ package roundtrip
 import (
 	"bytes"
 	"cmp"
-	"encoding"
-	"encoding/json"
 	"reflect"
 	"slices"
 	"strings"
@@ -61,11 +59,6 @@ func shapeOf(t reflect.Type, seen map[reflect.Type]*Shape) *Shape {
 		}
 	}
 	return seen[t]
-}
-
-func marshals(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	return p.Implements(reflect.TypeFor[json.Marshaler]()) || p.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 }
 
 // fieldsOf lists a struct's fields under their names in JSON, with those of embedded structs.

@@ -2,51 +2,63 @@ package roundtrip
 
 import "reflect"
 
-// Unknown returns the path of the first field in valid JSON that has a value, and that decoding into the type drops.
+// Filter selects the unknown members that count.
+type Filter int
+
+const (
+	// NotNull counts all members but null, because even false is a value behind a pointer.
+	NotNull Filter = iota
+	// SetInChange counts the members that are not zero. An object is zero if all its members are, as in a struct that nobody has set.
+	SetInChange
+	// SetInState also counts any object with members. It may be a map, whose keys are data.
+	SetInState
+)
+
+// Unknown returns the path of the first member of valid JSON that the filter counts, and that decoding into the type drops.
 // The path has no keys of maps, which are data.
-//
-// An unknown object may be a new struct or a new map. Under SameData, it is empty if all its members are, as in a
-// struct that nobody has set. Under SameState any member is a value, because the keys of a map would be lost.
-func (s *Shape) Unknown(data []byte, rule Rule) (path string, found bool) {
+func (s *Shape) Unknown(data []byte, filter Filter) (path string, found bool) {
 	if s == nil {
 		return "", false
 	}
-	return s.unknownIn(&scanner{data: data}, rule)
+	return s.unknownIn(&scanner{data: data}, filter)
 }
 
-func (s *Shape) unknownIn(in *scanner, rule Rule) (path string, found bool) {
+func (s *Shape) unknownIn(in *scanner, filter Filter) (path string, found bool) {
 	switch {
 	case s == nil || !in.enter('{') && !in.enter('['):
 		in.value()
 	case s.kind == reflect.Struct:
-		return s.unknownMember(in, rule)
+		return s.unknownMember(in, filter)
 	default:
 		for !found && in.more() {
 			if s.kind == reflect.Map {
 				in.skipString()
 			}
-			path, found = s.element.unknownIn(in, rule)
+			path, found = s.element.unknownIn(in, filter)
 		}
 	}
 	return path, found
 }
 
-func (s *Shape) unknownMember(in *scanner, rule Rule) (path string, found bool) {
+func (s *Shape) unknownMember(in *scanner, filter Filter) (path string, found bool) {
 	for i := -1; in.more(); {
 		name := in.name()
 		if i = s.find(name, i+1); i < 0 {
-			if !rule.readsEmpty(in) {
+			if !filter.skips(in) {
 				return string(name), true
 			}
-		} else if path, found = s.fields[i].shape.unknownIn(in, rule); found {
+		} else if path, found = s.fields[i].shape.unknownIn(in, filter); found {
 			return s.fields[i].name + "." + path, true
 		}
 	}
 	return "", false
 }
 
-// readsEmpty reports whether the next value is that of a field that nobody has set, and then moves past it.
-func (r Rule) readsEmpty(in *scanner) bool {
+// skips reports whether the next value does not count, and then moves past it.
+func (f Filter) skips(in *scanner) bool {
+	if f == NotNull {
+		return string(in.value()) == "null"
+	}
 	if in.enter('[') {
 		return !in.more()
 	}
@@ -61,7 +73,7 @@ func (r Rule) readsEmpty(in *scanner) bool {
 		in.skipString()
 		ahead := *in
 		isSetEntry := ahead.enter('{') && !ahead.more() // of a map[K]struct{}
-		if r == SameState || isSetEntry || !r.readsEmpty(in) {
+		if f == SetInState || isSetEntry || !f.skips(in) {
 			return false
 		}
 	}

@@ -3,6 +3,7 @@ package roundtrip
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"reflect"
 	"strings"
@@ -27,21 +28,21 @@ type (
 )
 
 func TestUnknownFields(t *testing.T) {
-	for data, want := range map[string][2]string{ // in a change, and in a state
+	for data, want := range map[string][3]string{ // by filter
 		`null`: {},
-		` { "l" : 1 , "\u0052" : 2, "Raw": {"X": "}\""} } `:                           {},
-		`{"A":null,"B":false,"C":0,"D":"","E":[ ],"F":{},"G":"0001-01-01T00:00:00Z"}`: {},
-		`{"A":"","B":"x"}`:                 {"B", "B"},
-		`{"A":[0]}`:                        {"A", "A"},
-		`{"A":0.5}`:                        {"A", "A"},
-		`{"Hidden":1}`:                     {"Hidden", "Hidden"},
-		`{"A":{"B":0,"C":{"D":""}},"L":1}`: {"", "A"},
-		`{"A":{"ann":{}}}`:                 {"A", "A"},
-		`{"ByName":{"ann":{"List":[{},{"A":1}]}}}`: {"ByName.List.A", "ByName.List.A"},
+		` { "l" : 1 , "\u0052" : 2, "Raw": {"X": "}\""}, "A": null } `:                {},
+		`{"A":null,"B":false,"C":0,"D":"","E":[ ],"F":{},"G":"0001-01-01T00:00:00Z"}`: {"B", "", ""},
+		`{"A":"","B":"x"}`:                 {"A", "B", "B"},
+		`{"A":[0]}`:                        {"A", "A", "A"},
+		`{"A":0.5}`:                        {"A", "A", "A"},
+		`{"Hidden":1}`:                     {"Hidden", "Hidden", "Hidden"},
+		`{"A":{"B":0,"C":{"D":""}},"L":1}`: {"A", "", "A"},
+		`{"A":{"ann":{}}}`:                 {"A", "A", "A"},
+		`{"ByName":{"ann":{"List":[{},{"A":1}]}}}`: {"ByName.List.A", "ByName.List.A", "ByName.List.A"},
 	} {
-		for rule, want := range want {
-			if got, found := ShapeOf[tree]().Unknown([]byte(data), Rule(rule)); got != want || found != (want != "") {
-				t.Errorf("rule %d finds %q in %s, want %q", rule, got, data, want)
+		for filter, want := range want {
+			if got, found := ShapeOf[tree]().Unknown([]byte(data), Filter(filter)); got != want || found != (want != "") {
+				t.Errorf("filter %d finds %q in %s, want %q", filter, got, data, want)
 			}
 		}
 	}
@@ -71,7 +72,7 @@ func TestUnknownAgreesWithTheStrictDecoder(t *testing.T) {
 		strict := json.NewDecoder(strings.NewReader(data))
 		strict.DisallowUnknownFields()
 		err := strict.Decode(new(tree))
-		if path, found := ShapeOf[tree]().Unknown([]byte(data), SameData); found != (err != nil) {
+		if path, found := ShapeOf[tree]().Unknown([]byte(data), SetInChange); found != (err != nil) {
 			t.Fatalf("%s: found %q, but the decoder says %v", data, path, err)
 		}
 	}
@@ -81,7 +82,7 @@ func TestUnknownAllocatesNothing(t *testing.T) {
 	shape := ShapeOf[[]tree]()
 	for _, items := range []int{100, 1000} {
 		data := fmt.Appendf(nil, "[%s{}]", strings.Repeat(`{"L":1,"New":"","Next":{"R":2}},`, items))
-		if allocs := testing.AllocsPerRun(3, func() { shape.Unknown(data, SameState) }); allocs > 0 {
+		if allocs := testing.AllocsPerRun(3, func() { shape.Unknown(data, SetInState) }); allocs > 0 {
 			t.Errorf("%v allocations for %d items", allocs, items)
 		}
 	}
@@ -103,88 +104,61 @@ type (
 	}
 )
 
-// codecOf returns the codec of a program whose Initial always returns the same maps.
-func codecOf[S any](initial S) *StateCodec[S] {
-	return NewStateCodec(func() S { return initial }, func(string) {})
-}
-
 func seeded() counts { return counts{"seed": 1} }
 
-func grownCodec() *StateCodec[grown] {
-	return codecOf(grown{Plain: seeded(), Omitted: seeded(), Cache: seeded(), Part: part{7, seeded()}, Pointer: &part{7, seeded()}})
+func grownCodec(initial func() counts) *StateCodec[grown] {
+	return NewStateCodec(grown{Plain: initial(), Omitted: initial(), Cache: initial(), Part: part{7, initial()}, Pointer: &part{7, initial()}})
 }
 
-func expectDecoded[S any](t *testing.T, codec *StateCodec[S], data string, want S) S {
-	t.Helper()
-	got, err := codec.Decode([]byte(data))
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Fatalf("%s is restored as %#v, %v", data, got, err)
-	}
-	return got
-}
+func empty() counts { return counts{} }
 
-func TestNewMapGetsItsInitialEntriesUnlessItsTagCanOmitIt(t *testing.T) {
+func TestNewMapIsMadeIfInitiallyEmpty(t *testing.T) {
 	for data, want := range map[string]grown{
-		`{}`:           {Plain: seeded(), Omitted: counts{}, Part: part{Inner: counts{}}},
-		`{"Plain":{}}`: {Plain: counts{}, Omitted: counts{}, Part: part{Inner: counts{}}},
+		`{}`: {Plain: counts{}, Omitted: counts{}, Part: part{Inner: counts{}}},
 		`{"plain":null,"o":{"a":1},"Part":{"Inner":null},"Pointer":{}}`: {Omitted: counts{"a": 1}, Pointer: &part{Inner: counts{}}},
 	} {
-		expectDecoded(t, grownCodec(), data, want)
+		if got, err := grownCodec(empty).Decode([]byte(data)); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s is restored as %#v, %v", data, got, err)
+		}
 	}
 }
 
-func TestNewMapInAStructThatItsTagCanOmit(t *testing.T) {
-	type limits struct{ Max counts }
-	type state struct {
-		Kept    limits `json:",omitempty"` // which has no effect on a struct
-		Omitted limits `json:",omitzero"`
-		Own     counts `json:",omitzero"`
-	}
-	codec := codecOf(state{limits{seeded()}, limits{seeded()}, seeded()})
-	expectDecoded(t, codec, `{}`, state{limits{seeded()}, limits{counts{}}, counts{}})
-	expectDecoded(t, codec, `{"Omitted":{}}`, state{limits{seeded()}, limits{seeded()}, counts{}})
-}
-
-func TestEachRestoreGetsItsOwnInitialEntries(t *testing.T) {
-	type state struct {
-		Shared counts
-		Nested map[string]counts
-	}
-	shared := seeded()
-	var made []string
-	codec := NewStateCodec(
-		func() state { return state{shared, map[string]counts{"a": seeded()}} },
-		func(field string) { made = append(made, field) })
-	for range 2 {
-		got := expectDecoded(t, codec, `{}`, state{seeded(), map[string]counts{"a": seeded()}})
-		got.Shared["seed"]++
-		got.Nested["a"]["seed"]++
-	}
-	if want := []string{"Shared", "Nested", "Shared", "Nested"}; !reflect.DeepEqual(made, want) {
-		t.Errorf("the maps %v were reported, want %v", made, want)
+func TestNewMapIsRefusedIfInitiallyFilled(t *testing.T) {
+	for data, field := range map[string]string{
+		`{"o":{},"Part":{"Inner":{}}}`:                           `"Plain"`,
+		`{"Plain":{},"Part":{"Inner":{}}}`:                       `"o"`,
+		`{"Plain":null,"o":{}}`:                                  `"Part.Inner"`,
+		`{"Plain":{},"o":{},"Part":{"Inner":null},"Pointer":{}}`: `"Pointer.Inner"`,
+	} {
+		if _, err := grownCodec(seeded).Decode([]byte(data)); err == nil || !strings.Contains(err.Error(), field) || !strings.Contains(err.Error(), newMapRemedy) {
+			t.Errorf("%s: %v; want a refusal that names %s and the edit", data, err, field)
+		}
 	}
 }
 
-// Older releases decode with json.Unmarshal alone.
 func TestOmittedMapsAreRestoredExactly(t *testing.T) {
-	for _, m := range []counts{nil, {}, {"a": 1}} {
-		restoresExactly(t, grownCodec(), grown{Plain: m, Omitted: m, Part: part{1, m}, Pointer: &part{2, m}})
-		restoresExactly(t, codecOf(&part{Inner: counts{}}), &part{Inner: m})
+	for _, initial := range []func() counts{seeded, empty} {
+		for _, m := range []counts{nil, {}, {"a": 1}} {
+			restoresExactly(t, grownCodec(initial), grown{Plain: m, Omitted: maps.Clone(m), Part: part{1, maps.Clone(m)}, Pointer: &part{2, maps.Clone(m)}})
+			restoresExactly(t, NewStateCodec(&part{Inner: initial()}), &part{Inner: m})
+		}
+		restoresExactly(t, NewStateCodec(&part{Inner: initial()}), nil)
 	}
-	restoresExactly(t, codecOf(&part{Inner: counts{}}), nil)
+}
+
+func TestUnusedNewMapLeavesNoTrace(t *testing.T) {
+	if data, err := NewStateCodec(part{Inner: counts{}}).Encode(&part{Inner: counts{}}); string(data) != "{}" {
+		t.Errorf("the state is %s, %v", data, err)
+	}
 }
 
 func restoresExactly[S any](t *testing.T, codec *StateCodec[S], state S) {
 	t.Helper()
-	data, err := codec.Encode(state)
+	data, err := codec.Encode(&state)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if got, err := codec.Decode(data); err != nil || !reflect.DeepEqual(got, state) {
 		t.Errorf("%s is restored as %#v, %v", data, got, err)
-	}
-	var old S
-	if err := json.Unmarshal(data, &old); err != nil || !reflect.DeepEqual(old, state) {
-		t.Errorf("an older release restores %s as %#v, %v", data, old, err)
 	}
 }

@@ -4,7 +4,9 @@ package compat
 
 import (
 	"context"
-	"slices"
+	"errors"
+	"maps"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,77 +18,64 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
-// edit is what a user changes in the program for the upgrade. See changelog/upgrading.md.
-type edit string
-
-const (
-	noEdit        edit = "no edit"
-	tagOmitEmpty  edit = "the tag omitempty"
-	omitInInitial edit = "leaving the map out of Initial"
-)
-
-// editFor returns the edit that the manual prescribes for the release of a fixture.
-func editFor(fixture string) edit {
+// ownersAtFirst returns the map to which a fixture's release has applied the first change.
+func ownersAtFirst(fixture string) map[string]string {
 	switch fixture {
 	case "testdata/9f4a5fb1-newmap": // 0.9
-		return omitInInitial
+		return nil
 	case "testdata/a8eed9d1-newmap": // 0.10
-		return tagOmitEmpty
+		return map[string]string{}
 	}
-	return noEdit
+	return specimen.SecondRegistry.Initial().Owners
 }
 
-// A release has applied changes to a map that its snapshot lacks. The edit for that release keeps them all, and
-// every other choice drops one. The edit does not affect a structure whose snapshot has the map.
+// edited returns the program after the edit that the refusal names for a fixture's release. See changelog/upgrading.md.
+func edited(fixture string) copycat.TypedMachine[specimen.Registry, specimen.Request, bool] {
+	machine, owners := specimen.SecondRegistry, ownersAtFirst(fixture)
+	if len(owners) == 0 {
+		machine.Initial = func() specimen.Registry { return specimen.Registry{Owners: maps.Clone(owners)} }
+		return machine
+	}
+	machine.Initial = nil
+	machine.Apply = func(r *specimen.Registry, request specimen.Request, _ copycat.Commit) bool {
+		if r.Owners == nil {
+			r.Owners = maps.Clone(owners)
+		}
+		return r.Apply(request)
+	}
+	return machine
+}
+
+// A release has applied changes to a map that its snapshot lacks. The unedited program is refused, and the edit for
+// that release keeps all changes. A structure whose snapshot has the map opens with and without the edit.
 func TestReleasedNewMapNeedsItsEdit(t *testing.T) {
 	long.Only(t)
 	forEachFixture(t, "0.9", "-newmap", func(t *testing.T, fixture string) {
 		stored := reported[map[string]specimen.Registry](t, fixture)
 		cc := startNode(t, unpack(t, fixture))
 		defer cc.Shutdown()
-		right := editFor(fixture)
 
-		// The wrong edits come first, to show that a replay alone changes no stored data.
-		for _, wrong := range []edit{noEdit, tagOmitEmpty, omitInInitial} {
-			if wrong == right {
-				continue
-			}
-			got := wrong.replay(t, cc, specimen.OlderThanMap)
-			isDropped := func(r specimen.Request) bool { return !slices.Contains(got.Accepted, r) }
-			if !slices.ContainsFunc(stored[specimen.OlderThanMap].Accepted, isDropped) {
-				t.Errorf("%s keeps every acknowledged change, although the manual says that it drops some: %+v", wrong, got)
-			}
-		}
-		for _, name := range []string{specimen.OlderThanMap, specimen.CreatedWithMap} {
-			if diff := cmp.Diff(stored[name], right.replay(t, cc, name)); diff != "" {
-				t.Errorf("%s with %s (-stored +read):\n%s", name, right, diff)
+		refused := modelrig.Must(specimen.SecondRegistry.Subscribe(t.Context(), cc, copycat.NamedID(specimen.OlderThanMap)))(t)
+		modelrig.Is(t, <-refused.Errors(), copycat.ErrCodec)
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		err := refused.ReadBarrier(ctx)
+		for _, part := range []string{`"Owners"`, "make it empty in Initial", "leave it out of Initial"} {
+			if !errors.Is(err, copycat.ErrCodec) || !strings.Contains(err.Error(), part) {
+				t.Errorf("the unedited program gets %v; want a refusal with %s", err, part)
 			}
 		}
+		must(t, refused.Unsubscribe(t.Context()))
+
+		expect := func(name string, machine copycat.TypedMachine[specimen.Registry, specimen.Request, bool]) {
+			if diff := cmp.Diff(stored[name], stateOf(t, cc, name, machine)); diff != "" {
+				t.Errorf("%s (-stored +read):\n%s", name, diff)
+			}
+		}
+		expect(specimen.CreatedWithMap, specimen.SecondRegistry)
+		expect(specimen.CreatedWithMap, edited(fixture))
+		expect(specimen.OlderThanMap, edited(fixture))
 	})
-}
-
-// taggedRegistry is specimen.Registry after tagOmitEmpty.
-type taggedRegistry struct {
-	Users    []string
-	Accepted []specimen.Request
-	Owners   map[string]string `json:",omitempty"`
-}
-
-// replay returns the state that the edited program builds from a structure's snapshot and log.
-func (e edit) replay(t *testing.T, cc copycat.CopyCat, name string) specimen.Registry {
-	machine := specimen.SecondRegistry
-	switch e {
-	case tagOmitEmpty:
-		return specimen.Registry(stateOf(t, cc, name, copycat.TypedMachine[taggedRegistry, specimen.Request, bool]{
-			Initial: func() taggedRegistry { return taggedRegistry(machine.Initial()) },
-			Apply: func(r *taggedRegistry, request specimen.Request, _ copycat.Commit) bool {
-				return (*specimen.Registry)(r).Apply(request)
-			},
-		}))
-	case omitInInitial:
-		machine.Initial = func() specimen.Registry { return specimen.Registry{} }
-	}
-	return stateOf(t, cc, name, machine)
 }
 
 func stateOf[S any](t *testing.T, cc copycat.CopyCat, name string, machine copycat.TypedMachine[S, specimen.Request, bool]) (state S) {

@@ -86,10 +86,18 @@ func deploysWorkload(*world) (program, audit func(*client)) {
 			}
 			order.Note = virtual.Pick(c.r, 0, -order.ID)
 			return d.newer.Propose(ctx, order)
-		})
-		if err == nil {
+		}, copycat.ErrCopyIncomplete)
+		switch {
+		case err == nil:
 			acknowledged.add(order)
 			c.wrote(order.ID, fmt.Sprint("deploys ", place), nil)
+		case !is(err, copycat.ErrCopyIncomplete):
+		case d.newer != nil:
+			c.violated("the newer version is incomplete", "%v", err)
+		case is(err, copycat.ErrNoResult):
+			acknowledged.add(order)
+		default: // snapshots must still fall due while only the older version runs
+			_ = c.do(fmt.Sprint("send ", order.ID), func(ctx context.Context) error { return d.older.Send(ctx, oldOrder{order.ID}) })
 		}
 		if c.runsNewVersion() != (d.newer != nil) {
 			c.handle.stopped.Store(true)
