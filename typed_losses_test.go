@@ -74,7 +74,7 @@ func TestIncompleteCopyGivesNoAnswer(t *testing.T) {
 			c.expect(typed.Send(c.ctx(), amount{100}), nil)
 			time.Sleep(time.Second)
 
-			expectErrorText(t, typed.Subscription.ReadBarrier(c.ctx()), named, ErrCopyIncomplete)
+			expectErrorText(t, typed.ReadBarrier(c.ctx()), named, ErrCopyIncomplete)
 			_, err = typed.ReadTime(c.ctx())
 			expectErrorText(t, err, named, ErrCopyIncomplete)
 			for _, level := range []ReadLevel{Linearizable, BoundedStaleness(time.Minute), AtLeast(typed.Position())} {
