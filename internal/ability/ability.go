@@ -130,8 +130,8 @@ type ChannelHandle interface {
 	ApplyBatch(changes [][]byte, ends []int, progress func(confirmed int))
 }
 
-// Dropper is a state machine that continues after data that it does not know. Dropped describes the first such data
-// since its last Restore began or its last Capture, without any values. It returns nil if there was none.
+// Dropper is a state machine that continues after data that it does not know. Dropped describes such data
+// since its last Restore began, without any values. It returns nil if there was none.
 type Dropper interface{ Dropped() error }
 
 // SizedReader is the reader that the engine passes to Restore. Size returns the length of the whole snapshot.

@@ -146,9 +146,9 @@ func TestIncompleteCopyLeavesSnapshotsToTheCanary(t *testing.T) {
 		old := runVersion(d, d.Node(0), plainVersion)
 		runVersion(d, d.Node(1), plainVersion)
 		canary := runVersion(d, d.Node(2), notedVersion)
-		d.propose(canary, 1, `{"Amount":1,"Note":""}`)
+		d.propose(canary, 1, `{"Amount":1,"Note":null}`)
 		if c := d.condition(copycat.ConditionCopyIncomplete); c.Cause != nil {
-			d.t.Fatalf("an empty field raises %v", c)
+			d.t.Fatalf("a null field raises %v", c)
 		}
 		d.propose(canary, 25, notedChange)
 		d.expectSnapshot(3*time.Second, true) // the digests of the old copies neither outvote nor delay the canary
@@ -162,7 +162,12 @@ func TestIncompleteCopyLeavesSnapshotsToTheCanary(t *testing.T) {
 
 		// After a rollback, the field is only in the snapshot.
 		d.check(canary.Unsubscribe(d.t.Context()))
-		d.propose(runVersion(d, d.Node(2), plainVersion), 25, `{}`)
+		rolledBack, err := plainVersion.Subscribe(d.t.Context(), d.Node(2), deployedID)
+		d.check(err)
+		if err := rolledBack.ReadBarrier(d.t.Context()); !errors.Is(err, copycat.ErrCopyIncomplete) {
+			d.t.Errorf("after the rollback a read returns %v", err)
+		}
+		d.send(rolledBack.Subscription, 25, `{}`)
 		select {
 		case err := <-old.Errors():
 			d.t.Errorf("Errors reports %v", err)

@@ -60,7 +60,7 @@ type deployed struct {
 
 func (d deployed) Close(ctx context.Context) error { return d.Unsubscribe(ctx) }
 
-// openDeployed uses no keyring, because a key rotation makes even an incomplete copy produce a snapshot.
+// openDeployed uses no keyring, because a key rotation cannot finish while all copies are incomplete.
 func openDeployed(c *client) func(context.Context) (deployed, error) {
 	return func(ctx context.Context) (d deployed, err error) {
 		id, placement := copycat.NamedID("deploys"), copycat.WithAllocation(c.placement()...)
