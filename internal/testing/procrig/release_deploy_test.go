@@ -4,6 +4,7 @@ package procrig
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -66,6 +67,11 @@ func ledgerService[L ledger[L]]() Service {
 		}
 		if err == nil {
 			a.State, err = typed.Propose(ctx, q.Change)
+		}
+		if refused, ok := errors.AsType[*copycat.ProposalError](err); ok && errors.Is(err, copycat.ErrCopyIncomplete) {
+			if err = nil; errors.Is(refused, copycat.ErrNeverCommitted) { // the change must commit, even without a result
+				_, err = typed.Subscription.Propose(ctx, refused.Proposal)
+			}
 		}
 		if err != nil {
 			a.Err = err.Error()
