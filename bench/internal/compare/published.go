@@ -19,6 +19,10 @@ func published() []scenario {
 			about: "Blocking callers at the leaders, on three nodes with one process each; 128 B, synced by a majority.",
 		},
 		{
+			name: "key", cases: withKey(), seconds: 3, warmup: 1.5,
+			about: "The cluster of the headline with a cluster key, which encrypts the traffic between its nodes, against the same cluster in clear text. Blocking callers at the leader.",
+		},
+		{
 			name: "structures", cases: structures(), seconds: 2, warmup: 1,
 			about: "The map, locks and queue, with blocking callers on three nodes in one process: 10,000 keys, values of 128 B. NATS KV's gets are not linearizable, and its lock is two compare-and-swaps without expiry.",
 		},
@@ -151,6 +155,19 @@ func fewCallers() []preset {
 		row("1 caller", 1, 1, hashicorpSnapshots),
 		row("16 callers", 1, 16, plain(dragonboat)),
 		row("64 structures with one caller each", 64, 64, etcdUnwatched),
+	}
+}
+
+// withKey sets a cluster with a key against one without.
+func withKey() []preset {
+	row := func(name string, flags []string) preset {
+		return preset{name: name, command: "cluster", flags: flags, entrants: []entrant{variant(copycat, "key", "-key"), ours}}
+	}
+	return []preset{
+		row("1 caller", outstanding(1, "-blocking")),
+		row("256 callers", outstanding(256, "-blocking")),
+		row("4,096 callers", outstanding(4096, "-blocking")),
+		row("16 callers, values of 64 KiB", outstanding(16, "-blocking", "-payload", "65536")),
 	}
 }
 

@@ -42,6 +42,7 @@ func command(s *settings) *cli.Command {
 			f.Int64Var(&s.besideBytes, "beside-bytes", 256<<20, "size of each of those snapshots, in `bytes`")
 			f.BoolVar(&s.archive, "archive", false, "keep a continuous archive in a directory; only with all nodes in one process")
 			f.BoolVar(&s.encrypt, "encrypt", false, "encrypt the structures with a keyring")
+			f.BoolVar(&s.key, "key", false, "give the nodes a cluster key and no certificates, which encrypts their traffic")
 			f.BoolVar(&s.singlePort, "single-port", false, "gossip shares the port for replication")
 			f.DurationVar(&s.readDelay, "read-delay", 0, "read delay of the structures, as a `duration`; only with a process for each node")
 			f.StringVar(&s.logLevel, "log", "", "write the nodes' log of this `level` and above (debug, info, warn, error) to stderr")
@@ -60,7 +61,7 @@ type settings struct {
 	api                            string // apiChannels, apiHandle or apiMachine
 	openChannels                   openChannels
 	encrypt, archive, singlePort   bool
-	detached, down                 bool
+	key, detached, down            bool
 	handles                        string // "", allKinds or a kind's name
 	beside                         string // "", or what goes on there: besideStuck and its like
 	besideBytes                    int64
@@ -87,6 +88,9 @@ func (s *settings) String() string {
 	}
 	if s.encrypt {
 		parts = append(parts, "encrypted")
+	}
+	if s.key {
+		parts = append(parts, "cluster key")
 	}
 	if s.archive {
 		parts = append(parts, "archived")
