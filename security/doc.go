@@ -5,8 +5,9 @@
 // It does no I/O. docs/operations/security.md has the procedures.
 //
 // A [Mode] is what the operator sets. A node derives a [Posture] from it, which has one [Stage] for the key
-// and one for TLS. Both ports enforce the posture, and gossip publishes it. Nothing is negotiated: what a
-// node sends and accepts depends on its own posture alone, so no peer can cause a downgrade.
+// and one for TLS, which here means certificates: a key that is sent encrypts by itself. Both ports enforce the
+// posture, and gossip publishes it. The credentials that a node sends and accepts depend on its own posture alone,
+// so no peer can cause a downgrade.
 //
 // An [Origin] ties [Credentials] to the [Files] that a running node reads again.
 package security

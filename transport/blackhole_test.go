@@ -17,7 +17,10 @@ import (
 
 var bulkData = bytes.Repeat([]byte("0123456789"), 200_000)
 
+// withoutTLS leaves a node its key, which encrypts by itself.
 func withoutTLS(_ byte, c *Config) { c.TLS = nil }
+
+func inClearText(_ byte, c *Config) { c.TLS, c.Key = nil, nil }
 
 // degrade sets the quality of the directions given as "12" for 1 to 2.
 func (m *mesh) degrade(q memnet.Quality, directions ...string) {
@@ -102,24 +105,28 @@ func testBlackHole(t *testing.T, hole memnet.Quality) {
 	for name, c := range map[string]struct {
 		transfer string
 		hole     []string
-		tls      bool
+		tune     func(byte, *Config)
+		extra    time.Duration // for the round trips of TLS in three handshakes
 	}{
-		"messages":           {"message", []string{"12"}, false},
-		"requests":           {"request", []string{"12"}, false},
-		"answers":            {"request", []string{"21"}, false},
-		"streams":            {"stream", []string{"21"}, false},
-		"handshakes of TLS":  {"message", []string{"12", "21"}, true},
-		"streams, under TLS": {"stream", []string{"12", "21"}, true},
+		"messages":             {"message", []string{"12"}, inClearText, 0},
+		"requests":             {"request", []string{"12"}, inClearText, 0},
+		"answers":              {"request", []string{"21"}, inClearText, 0},
+		"streams":              {"stream", []string{"21"}, inClearText, 0},
+		"messages, with a key": {"message", []string{"12"}, withoutTLS, 0},
+		"answers, with a key":  {"request", []string{"21"}, withoutTLS, 250 * time.Millisecond},
+		"handshakes of TLS":    {"message", []string{"12", "21"}, nil, 0},
+		"streams, under TLS":   {"stream", []string{"12", "21"}, nil, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMesh(t, 2, func(n byte, cfg *Config) {
-				if serveLarge(n, cfg); !c.tls {
-					withoutTLS(n, cfg)
+			// The third node offers a relay, which must not be taken for a stalled handshake.
+			inMesh(t, 3, func(n byte, cfg *Config) {
+				if serveLarge(n, cfg); c.tune != nil {
+					c.tune(n, cfg)
 				}
 			}, func(m *mesh) {
 				m.talk(3 * time.Second)
 				m.degrade(hole, c.hole...)
-				m.transfer(c.transfer, 7*time.Second)
+				m.transfer(c.transfer, 7*time.Second+c.extra)
 				if pause := m.talk(2 * time.Minute); pause > time.Second {
 					m.Errorf("messages paused for %v", pause)
 				}
@@ -133,36 +140,53 @@ func testBlackHole(t *testing.T, hole memnet.Quality) {
 	}
 }
 
+// narrowHole loses small segments too. No handshake of TLS passes it, so for nodes with a key the link is down.
+var narrowHole = memnet.Quality{MaxPayload: 400}
+
 func TestBlackHoleIsBypassed(t *testing.T) {
-	inMesh(t, 3, withoutTLS, func(m *mesh) {
-		m.talk(3 * time.Second)
-		m.degrade(memnet.Quality{MaxPayload: 400}, "12", "21")
-		m.transfer("message", 8*time.Second)
-		m.talk(time.Minute)
-		m.transfer("message", time.Second)
-		m.wantRoute(3)
-		m.wantDegraded("relays")
-	})
+	for name, c := range map[string]struct {
+		tune     func(byte, *Config)
+		degraded string
+	}{"clear text": {inClearText, "relays"}, "key": {withoutTLS, ""}} {
+		t.Run(name, func(t *testing.T) {
+			inMesh(t, 3, c.tune, func(m *mesh) {
+				m.talk(3 * time.Second)
+				m.degrade(narrowHole, "12", "21")
+				m.transfer("message", 8*time.Second)
+				m.talk(time.Minute)
+				m.transfer("message", time.Second)
+				m.wantRoute(3)
+				m.wantDegraded(c.degraded)
+			})
+		})
+	}
 }
 
 func TestHeartbeatsStopWhereNothingLargePasses(t *testing.T) {
-	inMesh(t, 3, withoutTLS, func(m *mesh) {
-		m.talk(3 * time.Second)
-		m.degrade(memnet.Quality{MaxPayload: 400}, "12", "13")
-		if err := m.nodes[1].Send(nodeID(2), Message{Group: groupID(1), Payload: bulkData}); err != nil {
-			m.Fatal(err)
-		}
-		if pause := m.talk(time.Minute); pause < 54*time.Second {
-			m.Errorf("heartbeats paused for only %v", pause)
-		}
-		m.wantDegraded("on every path")
-		if err := m.call(time.Second); err != nil {
-			m.Errorf("a small call: %v", err)
-		}
-		m.degrade(memnet.Quality{}, "12", "13")
-		m.transfer("message", 8*time.Second)
-		m.wantDegraded("")
-	})
+	for name, c := range map[string]struct {
+		tune      func(byte, *Config)
+		callsPass bool
+	}{"clear text": {inClearText, true}, "key": {withoutTLS, false}} {
+		t.Run(name, func(t *testing.T) {
+			inMesh(t, 3, c.tune, func(m *mesh) {
+				m.talk(3 * time.Second)
+				m.degrade(narrowHole, "12", "13")
+				if err := m.nodes[1].Send(nodeID(2), Message{Group: groupID(1), Payload: bulkData}); err != nil {
+					m.Fatal(err)
+				}
+				if pause := m.talk(time.Minute); pause < 54*time.Second {
+					m.Errorf("heartbeats paused for only %v", pause)
+				}
+				m.wantDegraded("on every path")
+				if err := m.call(time.Second); (err == nil) != c.callsPass {
+					m.Errorf("a small call: %v", err)
+				}
+				m.degrade(memnet.Quality{}, "12", "13")
+				m.transfer("message", 8*time.Second)
+				m.wantDegraded("")
+			})
+		})
+	}
 }
 
 // foreignProbes replaces probes by requests that the other side passes to its handler, as older releases do.
@@ -185,7 +209,7 @@ func (c foreignProbeConn) Write(b []byte) (int, error) {
 // A dialer that looks for no black holes, like an older release, is told the segment size by the listener.
 func TestBlackHoleBesideAnOlderNode(t *testing.T) {
 	inMesh(t, 2, func(n byte, c *Config) {
-		if withoutTLS(n, c); n == 2 {
+		if inClearText(n, c); n == 2 {
 			c.Network = foreignProbes{c.Network}
 			return
 		}

@@ -62,6 +62,7 @@ func TestBulkDelaysNoOtherGroup(t *testing.T) {
 					oneWay *= 2
 				}
 				x := newImporter(m)
+				x.run(time.Second, 0) // connects
 				x.run(time.Second, 64)
 				before := x.received
 				if x.run(300*time.Millisecond, 64); x.slowest > oneWay+10*time.Millisecond || x.received-before < 100 {
@@ -148,6 +149,7 @@ func TestLostBulkIsReported(t *testing.T) {
 func TestBlackHoleOpensUnderBulk(t *testing.T) {
 	inMesh(t, 2, withoutTLS, func(m *mesh) {
 		x := newImporter(m)
+		x.run(time.Second, 0) // connects
 		if x.run(500*time.Millisecond, 64); !x.isOnBulk() {
 			m.Fatal("the group has not moved")
 		}

@@ -103,8 +103,8 @@ type Config struct {
 	// one's. Without a ServerName the host of the address is checked.
 	TLS *tls.Config
 	// Key, if set, must be shared by all nodes: 16 bytes or more, random. Each
-	// side proves that it knows the key when a connection is made. It does not
-	// encrypt: that is what TLS is for.
+	// side proves that it knows the key when a connection is made. Without TLS, it
+	// also makes the connection encrypted (encrypt.go).
 	Key []byte
 	// OtherKeys are accepted from nodes that connect, while the key is being changed. They are not copied.
 	OtherKeys [][]byte
@@ -112,7 +112,7 @@ type Config struct {
 	// By default both are required if they are set. An operator always needs both.
 	Security security.Posture
 	// Operator, if set, serves a connection from DialOperator, and returns when that has ended. Close closes
-	// the connection. Only a client with a verified certificate and the Key gets here.
+	// the connection. Only a client with the Key, and with a verified certificate if there is TLS, gets here.
 	Operator func(net.Conn)
 
 	// Resolve tells where a node is. It must not block; it is called often.

@@ -3,7 +3,6 @@ package transport
 import (
 	"bufio"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -23,11 +22,13 @@ const (
 	readBuffer = 64 << 10
 	// receiptBuffer is that of a connection on which messages go out: only pongs and receipts come back.
 	receiptBuffer = 512
+	// decryptedBuffer is the most that is buffered above TLS, which has the large buffer under it.
+	decryptedBuffer = 4 << 10
 )
 
 // conn is a connection whose handshake is done.
 type conn struct {
-	net.Conn // the TLS connection, if there is one
+	net.Conn // a *tlsConn, if there is TLS
 	raw      net.Conn
 	r        *bufio.Reader
 	frames   frameReader
@@ -36,7 +37,7 @@ type conn struct {
 	via      id.Node  // the relay that it was dialed through
 	inbound  uint64   // its place among the connections that came in; 0: dialed from here
 	evidence *evidence
-	plain    bool // it lacks the key or TLS, although this node has it
+	plain    bool // it lacks the key or the certificates, although this node has them
 
 	isSpare atomic.Bool // it came in, and the last frame on it was the ping of a spare
 
@@ -52,6 +53,9 @@ type conn struct {
 }
 
 func newConn(raw, secured net.Conn, maxFrame, buffer int) *conn {
+	if _, isTLS := secured.(*tlsConn); isTLS {
+		buffer = min(buffer, decryptedBuffer)
+	}
 	c := &conn{Conn: secured, raw: raw}
 	c.r = bufio.NewReaderSize((*incoming)(c), buffer)
 	c.frames = frameReader{r: c.r, max: maxFrame + frameSlack}
@@ -192,28 +196,33 @@ func (t *Transport) connectAs(ctx context.Context, me *identity, p *peer, via id
 		}
 		return c, err
 	}
-	raw, address, nameless, err := t.reach(ctx, p)
+	var nameless bool
 	defer func(caller context.Context) {
 		// The next one goes the other way: a name may be stale for an hour, and what was seen last, too.
 		if err != nil && caller.Err() == nil && !errors.Is(err, ErrNotReady) && !errors.Is(err, ErrBusy) {
 			p.nameless.Store(!nameless && t.cfg.LastSeen != nil)
 		}
 	}(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return t.shakeHands(ctx, me, raw, address, p.node, use)
+	return me.orClearText(func() (*conn, error) {
+		raw, address, wasNameless, err := t.reach(ctx, p)
+		if nameless = wasNameless; err != nil {
+			return nil, err
+		}
+		return t.shakeHands(ctx, me, raw, address, p.node, use)
+	})
 }
 
 // connectAt connects and shakes hands at a given endpoint, not where the node is located.
 func (t *Transport) connectAt(ctx context.Context, me *identity, e endpoint, dialTimeout time.Duration, node id.Node, use purpose) (*conn, error) {
-	dialing, cancel := context.WithTimeout(t.findPeer(node).sized(ctx), dialTimeout)
-	defer cancel()
-	raw, err := t.cfg.Network.Dial(dialing, e.target)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", e.target, err)
-	}
-	return t.shakeHands(ctx, me, raw, e.name, node, use)
+	return me.orClearText(func() (*conn, error) {
+		dialing, cancel := context.WithTimeout(t.findPeer(node).sized(ctx), dialTimeout)
+		defer cancel()
+		raw, err := t.cfg.Network.Dial(dialing, e.target)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", e.target, err)
+		}
+		return t.shakeHands(ctx, me, raw, e.name, node, use)
+	})
 }
 
 // shakeHands runs the dialer's side of the handshake, and closes raw if it fails. address
@@ -235,22 +244,14 @@ func (t *Transport) shakeHands(ctx context.Context, me *identity, raw net.Conn, 
 	defer cancel()
 	// Closing is the one way to interrupt a handshake that works for TLS too.
 	stop := context.AfterFunc(ctx, func() { closeQuietly(raw) })
-	secured := raw
-	if me.tls != nil {
-		client := tls.Client(raw, clientTLS(me.tls, address))
-		if err := client.HandshakeContext(ctx); err != nil {
-			stop()
-			return nil, tlsError{err}
-		}
-		secured = client
-	}
-	if me.binding, err = tlsBinding(secured); err != nil {
-		stop()
-		return nil, err
-	}
 	buffer := readBuffer
 	if use.carriesMessages() {
 		buffer = receiptBuffer
+	}
+	secured, err := me.startTLS(ctx, raw, address, buffer)
+	if err != nil {
+		stop()
+		return nil, err
 	}
 	c := newConn(raw, secured, t.cfg.MaxFrame, buffer)
 	c.remote, err = me.dialHandshake(c, node, use, t.cfg.IdleTimeout)
@@ -357,22 +358,7 @@ func (t *Transport) accept(raw net.Conn) (*conn, remoteNode, error) {
 	if err != nil {
 		return nil, remoteNode{}, err
 	}
-	isTLS := t.cfg.TLS != nil
-	if t.cfg.Security.TLS.Optional() {
-		if secured, isTLS, err = sniff(secured); err != nil {
-			return nil, remoteNode{}, err
-		}
-	}
-	if isTLS {
-		server := tls.Server(secured, me.credentials.inbound)
-		ctx, cancel := context.WithTimeout(t.ctx, t.cfg.HandshakeTimeout) // for the user's callbacks, which no deadline reaches
-		defer cancel()
-		if err := server.HandshakeContext(ctx); err != nil {
-			return nil, remoteNode{}, fmt.Errorf("TLS: %w", err)
-		}
-		secured = server
-	}
-	if me.binding, err = tlsBinding(secured); err != nil {
+	if secured, err = t.acceptTLS(me, secured); err != nil {
 		return nil, remoteNode{}, err
 	}
 	c := newConn(raw, secured, t.cfg.MaxFrame, readBuffer)
@@ -401,30 +387,4 @@ func (t *Transport) identity() (*identity, error) {
 		return me, nil
 	}
 	return me, t.readRandom(me.nonce[:])
-}
-
-func clientTLS(cfg *tls.Config, address string) *tls.Config {
-	if cfg.ServerName != "" {
-		return cfg
-	}
-	cfg = cfg.Clone()
-	if host, _, err := net.SplitHostPort(address); err == nil {
-		cfg.ServerName = host
-	}
-	return cfg
-}
-
-// tlsBinding returns bytes that only the two ends of this TLS session know, so
-// that a proof of the key cannot be relayed from another session.
-func tlsBinding(c net.Conn) ([]byte, error) {
-	secured, ok := c.(*tls.Conn)
-	if !ok {
-		return nil, nil
-	}
-	state := secured.ConnectionState()
-	b, err := state.ExportKeyingMaterial("EXPORTER-copycat-transport", nil, 32)
-	if err != nil {
-		return nil, fmt.Errorf("TLS: %w", err)
-	}
-	return b, nil
 }

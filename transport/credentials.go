@@ -6,9 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"time"
 
@@ -78,14 +76,14 @@ type evidence struct {
 // during the handshake.
 func (t *Transport) authenticated(c *conn, me *identity, inbound bool) error {
 	e := &evidence{under: me.credentials, key: me.proven, at: time.Now(), inbound: inbound}
-	secured, isTLS := c.Conn.(*tls.Conn)
-	if isTLS {
-		e.chain = secured.ConnectionState().PeerCertificates
+	certified := isCertified(c.Conn)
+	if certified {
+		e.chain = c.Conn.(*tlsConn).ConnectionState().PeerCertificates
 	}
 	if outer, ok := c.raw.(tunnel); ok {
 		e.relay = outer.evidence
 	}
-	c.evidence, c.plain = e, len(e.under.key) > 0 && e.key == nil || e.under.outbound != nil && !isTLS
+	c.evidence, c.plain = e, len(e.under.key) > 0 && e.key == nil || e.under.outbound != nil && !certified
 	t.mu.Lock()
 	if _, tracked := t.conns[c.raw]; tracked {
 		t.conns[c.raw] = e
@@ -133,30 +131,4 @@ func (e *evidence) chainsTo(roots *x509.CertPool) bool {
 		_, err := e.chain[0].Verify(opts)
 		return err == nil
 	})
-}
-
-// tlsHandshakeRecord is the first byte of a TLS connection. That of a plain one belongs to recordMagic.
-const tlsHandshakeRecord = 0x16
-
-// sniff reports whether an inbound connection begins with TLS. The returned connection repeats the byte that was read.
-func sniff(raw net.Conn) (_ net.Conn, isTLS bool, _ error) {
-	first := make([]byte, 1)
-	if n, err := raw.Read(first); n == 0 {
-		return nil, false, fmt.Errorf("read handshake: %w", err)
-	}
-	return &sniffed{raw, first}, first[0] == tlsHandshakeRecord, nil
-}
-
-type sniffed struct {
-	net.Conn
-	unread []byte
-}
-
-func (s *sniffed) Read(b []byte) (int, error) {
-	if len(s.unread) == 0 {
-		return s.Conn.Read(b)
-	}
-	n := copy(b, s.unread)
-	s.unread = s.unread[n:]
-	return n, nil
 }

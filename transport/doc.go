@@ -77,19 +77,26 @@
 // told what to exceed, and raises its own first (incarnation.go). Both sides keep recent
 // refusals for Transport.Conflicts.
 //
+// # Encryption
+//
+// A dialer uses the TLS of Config.TLS, or else, if it sends a key, TLS that verifies neither side. The proofs of the
+// key cover the session. Only a listener of version 1.4 gets such a proof in clear text (encrypt.go). With either
+// kind of TLS, the records of one write share a system call, and Flush still writes without waiting (tlsconn.go).
+//
 // # Changing credentials
 //
-// While Config.Security makes TLS optional, the listener tells TLS from a plain handshake by the first byte. The
+// The listener tells TLS from a plain handshake by the first byte, and the two kinds of TLS apart by ALPN. The
 // hello says whether there is a key. A dialer uses what its own posture says, also through a relay, and never
-// retries with less. Each connection keeps the key and the certificates that authenticated it, so that
-// ReplaceCredentials can close it when they are revoked (credentials.go). TLS sessions are never resumed.
+// retries with fewer credentials. The key's TLS counts as no certificate. Each connection keeps the key and the
+// certificates that authenticated it, so that ReplaceCredentials can close it when they are revoked (credentials.go).
+// TLS sessions are never resumed.
 //
 // # A single port
 //
 // A node's gossip may share the listener, and its program may supply the listener and the dialer (singleport.go).
 // Gossip's connections are told apart before TLS and the handshake, and never reach either.
 //
-// # Wire format, version 1.4
+// # Wire format, version 1.5
 //
 // Numbers are little-endian, uvarint is that of encoding/binary, CRC is
 // CRC-32C. A connection, after TLS if there is TLS, begins with records
@@ -109,6 +116,9 @@
 // The dialer proves itself first, so that a stranger gets nothing to guess the
 // key from. The proofs cover both nonces, both identities, the role, and with
 // TLS the session. A newer major version is refused from the first six bytes.
+//
+// Version 1.5 changes no record. It says that a listener with a key accepts TLS with the ALPN protocol "copycat-key",
+// unless it requires certificates.
 //
 // An operator's connection (operator.go) has purpose 5, which older listeners refuse as malformed. Its
 // bytes after the welcome belong to Config.Operator. They also refuse purpose 6, a relay's connection, on which
@@ -143,9 +153,6 @@
 // its own; a lost packet of bulk would hold it up as well. Keeping the
 // queue across a broken connection hides losses from raft's flow control,
 // which then waits for acknowledgements that never come.
-//
-// The key proves who takes part when a connection is made; it neither hides
-// nor protects what follows. Against someone who can change packets, use TLS.
 package transport
 
 // Design decisions about connections:

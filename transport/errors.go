@@ -49,6 +49,9 @@ var (
 	ErrWrongNode = errors.New("wrong node")
 	// ErrBadKey says that the two sides do not share a key.
 	ErrBadKey = errors.New("keys do not match")
+	// ErrKeyAlone says that the other side refuses the TLS of a dialer that has a key and no certificates. It needs
+	// certificates, has no key, or runs release 0.13. Only DialOperator returns it: a node then dials in clear text.
+	ErrKeyAlone = errors.New("the other side does not accept a key alone")
 	// ErrNewerVersion says that the other side speaks a newer major version
 	// than the refusing one can read.
 	ErrNewerVersion = errors.New("newer protocol version")

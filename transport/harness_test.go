@@ -96,6 +96,7 @@ type cluster struct {
 	t       testing.TB
 	network func(node id.Node) network
 	host    func(node id.Node) string
+	key     []byte // of every node; nil: none
 	mu      sync.Mutex
 	at      map[id.Node]string
 }
@@ -129,7 +130,7 @@ func (c *cluster) config(n byte, h Handler) Config {
 	node := nodeID(n)
 	return Config{
 		Node: node, Incarnation: 1, Cluster: func() id.Cluster { return clusterID(1) },
-		BindAddress: c.host(node), Network: c.network(node), Resolve: c.resolve, Handler: h,
+		BindAddress: c.host(node), Network: c.network(node), Resolve: c.resolve, Handler: h, Key: c.key,
 		random: randomness(uint64(n)), Logger: slog.New(slog.NewTextHandler(testLog{c.t}, nil)),
 	}
 }

@@ -18,7 +18,7 @@ import (
 const (
 	recordMagic  = "CPYC"
 	versionMajor = 1
-	versionMinor = 4
+	versionMinor = 5
 	recordHeader = 10
 	maxRecord    = 1 << 10 // of a body
 )

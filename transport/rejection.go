@@ -32,7 +32,7 @@ type rejections struct {
 // errRelayRejection is the failure of a dial whose handshake with the relay itself was a rejection.
 var errRelayRejection = errors.New("rejected handshake with relay")
 
-// tlsError is the failure of the TLS handshake of a dialed connection.
+// tlsError is the failure of a TLS handshake.
 type tlsError struct{ cause error }
 
 func (e tlsError) Error() string { return "TLS: " + e.cause.Error() }
@@ -40,7 +40,7 @@ func (e tlsError) Unwrap() error { return e.cause }
 
 // isRejection reports whether a handshake failed because one side does not accept the other.
 func isRejection(err error) bool {
-	if errors.Is(err, ErrBadKey) || errors.Is(err, ErrWrongCluster) || errors.Is(err, ErrNewerVersion) {
+	if errors.Is(err, ErrBadKey) || errors.Is(err, ErrWrongCluster) || errors.Is(err, ErrNewerVersion) || errors.Is(err, errDowngrade) {
 		return true
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/vnet"
 )
 
 const (
@@ -98,9 +99,11 @@ func (t *Transport) reserveTunnels(via id.Node, wanted int) (granted int, releas
 	}
 }
 
-// dialDirectly repeats direct handshakes until one succeeds.
+// dialDirectly repeats direct handshakes until one succeeds. It uses small segments, because TLS's handshake does
+// not pass an MTU black hole otherwise. Such a link is not down, and blackhole.go has a better remedy than a relay.
 func (s *search) dialDirectly(ctx context.Context) {
 	t := s.peer.t
+	ctx = vnet.WithSmallSegments(ctx, true)
 	for {
 		if c, err := t.connectVia(ctx, s.peer, direct, purposeFetch); err == nil {
 			t.release(c.raw)

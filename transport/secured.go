@@ -12,7 +12,7 @@ import (
 type plainKey struct{}
 
 // ArrivedPlain reports whether the call that Handler.HandleCall serves with ctx came without the key or without
-// TLS, although this node has it.
+// certificates, although this node has them.
 func ArrivedPlain(ctx context.Context) bool { return ctx.Value(plainKey{}) != nil }
 
 // Secured makes calls with all of the node's credentials, also while its other traffic is plain.

@@ -14,8 +14,17 @@ import (
 
 // What is little goes out in Flush itself, and not by another goroutine's hand;
 // what Queue takes waits for it.
-func TestFlushWritesItself(t *testing.T) {
+func TestFlushWritesItself(t *testing.T) { withAndWithoutKey(t, testFlushWritesItself) }
+
+func withAndWithoutKey(t *testing.T, test func(t *testing.T, key []byte)) {
+	t.Parallel()
+	t.Run("clear text", func(t *testing.T) { test(t, nil) })
+	t.Run("key", func(t *testing.T) { test(t, oldKey) })
+}
+
+func testFlushWritesItself(t *testing.T, key []byte) {
 	onBoth(t, func(t *testing.T, c *cluster) {
+		c.key = key
 		h := newRecorder()
 		a := c.start(c.config(1, newRecorder()))
 		c.start(c.config(2, h))
@@ -62,9 +71,12 @@ func TestFlushWritesItself(t *testing.T) {
 
 // A peer that takes nothing holds up nobody who sends: what a write in Flush
 // leaves, the writer writes when it can, in order and whole.
-func TestFlushNeverWaits(t *testing.T) {
+func TestFlushNeverWaits(t *testing.T) { withAndWithoutKey(t, testFlushNeverWaits) }
+
+func testFlushNeverWaits(t *testing.T, key []byte) {
 	t.Parallel()
 	c := tcpCluster(t)
+	c.key = key
 	h := newRecorder()
 	release := make(chan struct{})
 	var once sync.Once

@@ -10,13 +10,18 @@ type tryWriter interface {
 }
 
 // tryWrite returns a function that writes to the connection what is taken at
-// once, and is used by one goroutine at a time; nil if c cannot do that. TLS
-// cannot: half a record has to be followed by its other half.
+// once, and is used by one goroutine at a time; nil if c cannot do that. After
+// a short write, the next write on c must be of the rest.
 func tryWrite(c *conn) func([]byte) (int, error) {
-	if c.Conn != c.raw {
-		return nil
+	try := tryWriteRaw(c.raw)
+	if secured, isTLS := c.Conn.(*tlsConn); isTLS && try != nil {
+		return func(b []byte) (int, error) { return secured.writeWith(try, b) }
 	}
-	switch raw := c.raw.(type) {
+	return try
+}
+
+func tryWriteRaw(c net.Conn) func([]byte) (int, error) {
+	switch raw := c.(type) {
 	case tryWriter:
 		return raw.TryWrite
 	case *net.TCPConn:

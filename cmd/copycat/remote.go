@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
+	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/transport"
 )
 
@@ -20,7 +21,7 @@ const dialTimeout = 10 * time.Second
 var (
 	// errCredentials is a failure to reach a remote node that a retry would meet again.
 	errCredentials = errors.New("no access")
-	errNoTLS       = fmt.Errorf("%w: a remote node needs mutual TLS: give -tls-dir, or run the command on the node with its data directory", errCredentials)
+	errAnonymous   = fmt.Errorf("%w: a remote node needs its cluster's credentials: give -cluster-key-file, and -tls-dir if it has certificates, or run the command on the node with its data directory", errCredentials)
 )
 
 // withRemote defines the flags for credentials. They are read only when a command dials host:port.
@@ -31,8 +32,8 @@ func withRemote(ctx context.Context, flags *flag.FlagSet) context.Context {
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("%w: %w", errCredentials, err)
-		case credentials.TLS == nil:
-			return nil, errNoTLS
+		case credentials.TLS == nil && len(credentials.ClusterKey) == 0:
+			return nil, errAnonymous
 		}
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
@@ -50,10 +51,13 @@ func explainRefusal(err error) error {
 	switch {
 	case errors.Is(err, transport.ErrBadKey):
 		return fmt.Errorf("%w: %w; -cluster-key-file must be the same as the node's", errCredentials, err)
-	case errors.Is(err, transport.ErrMalformed):
-		return fmt.Errorf("%w: the node is too old for remote commands: %w", errCredentials, err)
-	case untrusted, errors.Is(err, transport.ErrNotMutual), alert != nil && alert.Op == "remote error":
+	case rpc.IsOtherProtocol(err):
+	case errors.Is(err, transport.ErrKeyAlone):
+		return fmt.Errorf("%w: %w; give -tls-dir if the node has certificates; if it has no key or runs release 0.13, run the command on the node", errCredentials, err)
+	case errors.Is(err, transport.ErrNotMutual):
+		return fmt.Errorf("%w: %w; the node has certificates, so it must verify the one in -tls-dir", errCredentials, err)
+	case untrusted, alert != nil && alert.Op == "remote error":
 		return fmt.Errorf("%w: %w", errCredentials, err)
 	}
-	return fmt.Errorf("%w (the address must be the -port of a node that uses TLS)", err)
+	return fmt.Errorf("%w (the address must be the -port of a node with the same credentials)", err)
 }

@@ -3,10 +3,12 @@ package main
 import (
 	"crypto/tls"
 	"errors"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/transport"
 )
@@ -28,8 +30,9 @@ func TestRemoteCommandsNeedMutualTLS(t *testing.T) {
 	expect(t, 0, "backed up", via("backup", c.dir("backup"))...)
 	expect(t, 0, ready["cluster"], "status", strings.TrimPrefix(ready["http"], "http://"))
 
-	expect(t, 1, "needs mutual TLS", "wait", ready["copycat"])
-	expect(t, 1, "needs mutual TLS", "status", ready["copycat"])
+	expect(t, 1, "give -cluster-key-file", "wait", ready["copycat"])
+	expect(t, 1, "give -cluster-key-file", "status", ready["copycat"])
+	expect(t, 1, "give -tls-dir", "wait", ready["copycat"], "-cluster-key-file", c.dir("cluster.key"))
 	expect(t, 2, "only copycat status", "leave", ready["http"])
 	expect(t, 1, "-cluster-key-file must", "wait", ready["copycat"], "-tls-dir", c.dir("certs/app"))
 	expect(t, 0, "created", "certs", c.dir("other"), "x=127.0.0.1")
@@ -43,4 +46,22 @@ func TestRemoteCommandsNeedMutualTLS(t *testing.T) {
 	if !errors.Is(err, transport.ErrNotMutual) {
 		t.Errorf("got %v, want ErrNotMutual", err)
 	}
+}
+
+func TestRemoteCommandWithAKeyAlone(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	key, other := filepath.Join(t.TempDir(), "key"), filepath.Join(t.TempDir(), "other")
+	expect(t, 0, "", "keygen", key)
+	expect(t, 0, "", "keygen", other)
+	cfg := config(t, "keyed")
+	if err := cfg.LoadCredentials(copycat.CredentialFiles{ClusterKey: key}); err != nil {
+		t.Fatal(err)
+	}
+	keyed, open := start(t, cfg).Status(), start(t, config(t, "open")).Status()
+
+	expect(t, 0, keyed.NodeID, "status", keyed.CopyCatAddress, "-cluster-key-file", key)
+	expect(t, 1, "-cluster-key-file must", "wait", keyed.CopyCatAddress, "-cluster-key-file", other)
+	expect(t, 1, "give -cluster-key-file", "wait", keyed.CopyCatAddress)
+	expect(t, 1, "if it has no key", "wait", open.CopyCatAddress, "-cluster-key-file", key)
 }

@@ -41,7 +41,7 @@ func status(ctx context.Context, t *task) error {
 		return showPage(t.dir)
 	}
 	s, err := nodestatus.Ask(ctx, t.dir)
-	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain || errors.Is(err, errNoTLS) { // host:port of a status page
+	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain || errors.Is(err, errAnonymous) { // host:port of a status page
 		pageErr := showPage("http://" + t.dir)
 		if _, noHTTP := errors.AsType[*url.Error](pageErr); noHTTP {
 			return fmt.Errorf("%w (nor is it a status page: %.120v)", err, pageErr)

@@ -27,7 +27,8 @@ const engineCalls = 128
 // that a restarted node is where the others look for it. own is this node's IP address, if it has one.
 func (n *Node) listen(self datadir.Identity, own string) error {
 	bind, secrets := cmp.Or(n.config.BindAddress, own), n.credentials.Credentials()
-	network := &oneport.Port{Base: n.env.Network, Single: n.config.SinglePort, TLS: secrets.TLS != nil, Listener: n.config.Listener, Dialer: n.config.Dial}
+	usesTLS := secrets.TLS != nil || len(secrets.Key) > 0
+	network := &oneport.Port{Base: n.env.Network, Single: n.config.SinglePort, TLS: usesTLS, Listener: n.config.Listener, Dialer: n.config.Dial}
 	n.keepLastAddresses(self, network)
 	var replication transport.Network = n.env.Network
 	if network.Single {

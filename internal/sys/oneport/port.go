@@ -33,7 +33,7 @@ type Network interface {
 type Port struct {
 	Base   Network // nil: the operating system's
 	Single bool    // this node's gossip shares the transport's port
-	TLS    bool    // the node has TLS, so gossip to a name travels inside TLS
+	TLS    bool    // the node has a key or certificates, so gossip to a name travels inside TLS
 
 	// Listener and Dialer are the program's, or nil.
 	Listener net.Listener

@@ -1,9 +1,13 @@
 package oneport
 
 import (
+	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"io"
+	"math/big"
 	"net"
 	"testing"
 )
@@ -62,15 +66,29 @@ func TestSort(t *testing.T) {
 	}
 }
 
+// otherServer returns the configuration of a TLS server that knows nothing of gossip.
+func otherServer(t *testing.T) *tls.Config {
+	t.Helper()
+	public, private, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	template := &x509.Certificate{SerialNumber: big.NewInt(1)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}, SessionTicketsDisabled: true}
+}
+
 func TestSortLeavesOtherTLSUntouched(t *testing.T) {
 	rest, _, err := sortPipe(t, func(c net.Conn) {
 		_, _ = io.WriteString(tls.Client(c, &tls.Config{ServerName: "a.test", InsecureSkipVerify: true}), "\xf4stream")
 	})
-	config, configErr := serverTLS()
-	if err != nil || configErr != nil {
-		t.Fatal(err, configErr)
+	if err != nil {
+		t.Fatal(err)
 	}
-	server := tls.Server(rest, config)
+	server := tls.Server(rest, otherServer(t))
 	if wantBytes(t, server, "\xf4stream"); server.ConnectionState().ServerName != "a.test" {
 		t.Error("the hello was changed")
 	}
@@ -83,12 +101,7 @@ func TestSortHealthCheck(t *testing.T) {
 }
 
 func TestRouteRefusesAnotherTLSServer(t *testing.T) {
-	config, err := serverTLS()
-	if err != nil {
-		t.Fatal(err)
-	}
-	config = config.Clone()
-	config.NextProtos = nil
+	config := otherServer(t)
 	near, far := net.Pipe()
 	done := make(chan error)
 	go func() { done <- tls.Server(far, config).Handshake() }()

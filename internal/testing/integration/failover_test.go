@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -19,11 +20,20 @@ import (
 // securedSites runs three nodes with TLS and a cluster key, 30 and 70 ms from node 0, and 100 ms from one another.
 func securedSites(t *testing.T, test func(*testing.T, *virtual.Cluster)) {
 	t.Helper()
+	sitesWith(t, keyAndTLS, test)
+}
+
+// sitesWith is securedSites, whose nodes may do without certificates.
+func sitesWith(t *testing.T, has credentials, test func(*testing.T, *virtual.Cluster)) {
+	t.Helper()
 	certificate := issue(t, func(c *x509.Certificate) { c.DNSNames, c.NotBefore = []string{"node"}, time.Unix(0, 0) })
 	roots := x509.NewCertPool()
 	roots.AddCert(modelrig.Must(x509.ParseCertificate(certificate.Certificate[0]))(t))
 	secure := func(_ int, cfg *copycat.Config) {
 		cfg.Profile, cfg.ClusterKey = copycat.WAN, []byte("a key of thirty-two bytes length")
+		if !has.tls {
+			return
+		}
 		cfg.TLS = &tls.Config{
 			Certificates: []tls.Certificate{*certificate}, ServerName: "node", RootCAs: roots, ClientCAs: roots, ClientAuth: tls.RequireAndVerifyClientCert,
 		}
@@ -86,6 +96,35 @@ func TestFailoverNeedsNoHandshake(t *testing.T) {
 			slices.Sort(pauses)
 			if t.Log(pauses); pauses[1] > event.limit {
 				t.Errorf("the median of the longest puts is above %v", event.limit)
+			}
+		})
+	}
+}
+
+// A cut link is the case in which handshakes are part of the pause, because the nodes connect through a relay.
+func TestFailoverWithAKeyIsAsFastAsWithCertificates(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	const tolerance = 10 * time.Millisecond // for the order of goroutines; a round trip takes at least 30 ms
+	for name, fail := range map[string]func(*virtual.Cluster, int){
+		"the process is killed": (*virtual.Cluster).Kill,
+		"the site is lost":      (*virtual.Cluster).Crash,
+		"a link is cut":         func(c *virtual.Cluster, leader int) { c.Cut(leader, 1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			median := func(has credentials) time.Duration {
+				var pauses []time.Duration
+				for phase := range time.Duration(9) {
+					sitesWith(t, has, func(t *testing.T, c *virtual.Cluster) {
+						pauses = append(pauses, longestPut(t, c, phase*110*time.Millisecond, func(node int) { fail(c, node) }))
+					})
+				}
+				slices.Sort(pauses)
+				t.Logf("certificates: %t: %v", has.tls, pauses)
+				return pauses[len(pauses)/2]
+			}
+			if key, certificates := median(credentials{key: true}), median(keyAndTLS); key > certificates+tolerance {
+				t.Errorf("the median of the longest puts is %v with a key, and %v with certificates", key, certificates)
 			}
 		})
 	}

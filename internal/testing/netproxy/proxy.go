@@ -42,6 +42,8 @@ type Config struct {
 	// the proxy passes it on. A link that was cut, or a receiver that did not read, is not the proxy's
 	// delay. It is called from many goroutines.
 	Delivered func(late time.Duration)
+	// Tap, if set, sees each piece of a stream that the proxy has passed on. It is called from many goroutines.
+	Tap func(piece []byte)
 }
 
 // delivers notes that something goes on now, which could from some time on.

@@ -255,6 +255,9 @@ func (c *conn) write(dst *net.TCPConn, queue <-chan chunk, l *line) {
 			return
 		}
 		c.proxy.bytes.Add(int64(len(x.data)))
+		if tap := c.proxy.cfg.Tap; tap != nil {
+			tap(x.data)
+		}
 		if time.Since(began) > time.Millisecond { // it has waited for room
 			free = time.Now()
 		}

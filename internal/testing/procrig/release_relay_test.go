@@ -95,8 +95,11 @@ var linkDownChange = regexp.MustCompile(`health condition (raised|cleared)".* ki
 
 // isRelaying reports whether a node has the condition link_down. The transport's own warning would not do,
 // because it is rate-limited: a node that loses its relay and finds it again logs only the loss.
-func isRelaying(n *Node) bool {
-	changes := linkDownChange.FindAllStringSubmatch(n.Log(), -1)
+func isRelaying(n *Node) bool { return isRaised(n, linkDownChange) }
+
+// isRaised reports whether the last logged change of a condition has raised it.
+func isRaised(n *Node, change *regexp.Regexp) bool {
+	changes := change.FindAllStringSubmatch(n.Log(), -1)
 	return len(changes) > 0 && changes[len(changes)-1][1] == "raised"
 }
 

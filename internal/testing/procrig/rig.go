@@ -46,6 +46,8 @@ type Options struct {
 	Direct bool
 	// Link is how all links behave without a fault.
 	Link netproxy.Link
+	// Tap sees the TCP traffic between the nodes. See netproxy.Config.
+	Tap func(piece []byte)
 	// Complaints are texts that the nodes may log as errors, since the test
 	// breaks something that an operator must hear of. Any other error in a log
 	// fails the test.
@@ -102,7 +104,7 @@ func New(t testing.TB, opt Options) *Rig {
 	r := &Rig{t: t, opt: opt, dir: dir, who: &netproxy.Processes{}, Random: mrand.New(mrand.NewPCG(opt.Seed, 1))} //nolint:gosec // a schedule, not a secret
 	t.Logf("seed %d", opt.Seed)
 	t.Cleanup(r.cleanup)
-	r.Net = netproxy.New(netproxy.Config{Owner: r.who.Owner, Seed: opt.Seed})
+	r.Net = netproxy.New(netproxy.Config{Owner: r.who.Owner, Seed: opt.Seed, Tap: opt.Tap})
 	if r.file, err = os.Create(filepath.Join(dir, "history-rig.jsonl")); err != nil {
 		t.Fatal(err)
 	}

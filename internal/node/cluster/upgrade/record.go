@@ -71,17 +71,27 @@ type statement struct {
 
 const statementBytes = 11
 
-// dialsNames is a bit of the byte behind the statement, which says what a build can do apart from its feature level.
-const dialsNames = 1
+// These are the bits of the byte behind the statement, which says what a build can do apart from its feature level.
+const (
+	dialsNames      = 1
+	encryptsWithKey = 2
+
+	abilities = dialsNames | encryptsWithKey // of this build
+)
 
 // DialsNames reports whether a node's build can gossip with a node that has a single port and a name.
-func DialsNames(o gossip.Node) bool {
-	return len(o.Upgrade) > statementBytes && o.Upgrade[statementBytes]&dialsNames != 0
+func DialsNames(o gossip.Node) bool { return isAble(o, dialsNames) }
+
+// EncryptsWithKey reports whether a node's build encrypts its connections if it has a key and no certificates.
+func EncryptsWithKey(o gossip.Node) bool { return isAble(o, encryptsWithKey) }
+
+func isAble(o gossip.Node, ability byte) bool {
+	return len(o.Upgrade) > statementBytes && o.Upgrade[statementBytes]&ability != 0
 }
 
 func publish(r datadir.Upgrade, st stage) string {
 	b := binary.BigEndian.AppendUint32([]byte{byte(r.Final), r.Cause, byte(st)}, r.Hold)
-	return string(append(binary.BigEndian.AppendUint32(b, r.Since), dialsNames))
+	return string(append(binary.BigEndian.AppendUint32(b, r.Since), abilities))
 }
 
 // statementOf returns what a node has published. For a release that publishes nothing, the final level is its own.

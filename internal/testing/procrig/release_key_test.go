@@ -1,0 +1,128 @@
+//go:build system
+
+package procrig
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"regexp"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/netproxy"
+)
+
+// keyAlone gives all nodes a cluster key and no certificates.
+func keyAlone(t *testing.T, r *Rig) {
+	secure(t, r, t.TempDir())
+	for _, n := range r.Nodes {
+		n.Credentials.TLSDir = ""
+	}
+}
+
+// clearTextWatch counts how often a structure's ID, which heads each of its messages, passes the proxies.
+type clearTextWatch struct {
+	structure atomic.Pointer[copycat.ID]
+	seen      atomic.Int64
+}
+
+func (w *clearTextWatch) tap(piece []byte) {
+	if id := w.structure.Load(); id != nil && bytes.Contains(piece, id[:]) {
+		w.seen.Add(1)
+	}
+}
+
+// TestReleaseWithAKeyAlone rolls a cluster of 0.13 that has only a key to this build, back, and forward again, under
+// writes. Its traffic is in clear text exactly while a node of 0.13 runs, and plain_traffic says so.
+func TestReleaseWithAKeyAlone(t *testing.T) {
+	long.Only(t)
+	old := releaseBinary(t, releases["0.13"])
+	t.Run("two ports", func(t *testing.T) { rollWithAKeyAlone(t, old, false) })
+	t.Run("one port", func(t *testing.T) { rollWithAKeyAlone(t, old, true) })
+}
+
+var plainTrafficChange = regexp.MustCompile(`health condition (raised|cleared)".* kind=plain_traffic`)
+
+func rollWithAKeyAlone(t *testing.T, old string, singlePort bool) {
+	var watch clearTextWatch
+	r, s, subs := begin(t, Options{SnapshotEntries: 100, Tap: watch.tap}, func(r *Rig) {
+		keyAlone(t, r)
+		for _, n := range r.Nodes {
+			n.Binary, n.SinglePort = old, singlePort
+		}
+	})
+	id, err := copycat.ParseID(s.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	watch.structure.Store(id)
+	before := members(r, s)
+	for _, binary := range []string{"", old, ""} {
+		for _, n := range r.Nodes {
+			rest := of(subs, r.Others(n)...)
+			n.WaitHealthy(2 * time.Minute)
+			n.Terminate()
+			n.Binary = binary
+			r.More(20, rest...)
+			subs = append(rest, back(r, n, s))
+			r.AwaitAlive(3)
+
+			mixed := binary == old || n != r.Nodes[2]
+			if binary != old {
+				r.Wait(time.Minute, "plain_traffic to follow the nodes of 0.13", func() (bool, string) {
+					return isRaised(r.Nodes[0], plainTrafficChange) == mixed, fmt.Sprint("after the restart of node ", n.Number)
+				})
+			}
+			watch.seen.Store(0)
+			if r.More(50, subs...); (watch.seen.Load() > 0) != mixed {
+				t.Fatalf("after the restart of node %d, %d pieces are in clear text; a node of 0.13 runs: %t", n.Number, watch.seen.Load(), mixed)
+			}
+		}
+	}
+	if after := members(r, s); !maps.Equal(after, before) {
+		t.Errorf("the upgrade replaced voters: %v, then %v", before, after)
+	}
+	finish(t, r)
+}
+
+// TestReleaseRelaysWithAKeyAlone cuts a link. Each mix of this build and 0.13 is at its ends and relays it.
+func TestReleaseRelaysWithAKeyAlone(t *testing.T) {
+	long.Only(t)
+	old := releaseBinary(t, releases["0.13"])
+	for name, binaries := range map[string][3]string{
+		"old relay":             {"", "", old},
+		"old end":               {"", old, ""},
+		"old end and relay":     {"", old, old},
+		"old ends":              {old, old, ""},
+		"this build everywhere": {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, s, subs := begin(t, Options{}, func(r *Rig) {
+				keyAlone(t, r)
+				for i, n := range r.Nodes {
+					n.Binary = binaries[i]
+				}
+			})
+			a, b := r.Nodes[0], r.Nodes[1]
+			lead(r, s, a, b)
+			separateSites(r, 10*time.Millisecond)
+			r.Wait(2*time.Minute, "direct links", func() (bool, string) { return !isRelaying(a) && !isRelaying(b), "a relay is in use" })
+
+			healed := r.Fault("the link between nodes 1 and 2 is cut")
+			r.Net.Cut(netproxy.Node(a.Number), netproxy.Node(b.Number))
+			r.Net.Cut(netproxy.Node(b.Number), netproxy.Node(a.Number))
+			r.More(50, subs...)
+			for _, n := range []*Node{a, b} {
+				r.Wait(time.Minute, "a relay", func() (bool, string) { return isRelaying(n), fmt.Sprint("node ", n.Number, " uses none") })
+			}
+			r.More(50, subs...)
+			r.Net.Heal()
+			healed()
+			finish(t, r)
+		})
+	}
+}
