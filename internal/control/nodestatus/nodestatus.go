@@ -2,7 +2,7 @@
 // copycat: JSON over HTTP, on a socket in the node's data directory that only
 // its owner may open.
 //
-// operations.go lists the requests. Over mutual TLS, ServeConn serves the same protocol.
+// operations.go lists the requests. To a remote command, ServeConn serves the same protocol.
 //
 // The socket is DIR/status.sock. Where that path is too long for a socket's name (some
 // 100 bytes, by the operating system), DIR/status.addr holds a shorter one: on Linux an alias in /proc, and elsewhere
