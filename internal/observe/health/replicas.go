@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/dustin/go-humanize/english"
+
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
@@ -80,7 +82,7 @@ func (f *Facts) subscriptionConditions() (found []Condition) {
 		}
 	}
 	for s, last := range o.NoReplica {
-		o.NoReplica[s] = withLast(fmt.Errorf("%w: a subscription waits for one, and %d live nodes hold one", fault.ErrNoReplica, f.Holders[s]), last)
+		o.NoReplica[s] = withLast(fmt.Errorf("%w: a subscription waits for one, and %s one", fault.ErrNoReplica, english.Plural(f.Holders[s], "live node holds", "live nodes hold")), last)
 	}
 	noReplicaRemedy := "wait if a snapshot is being fetched; otherwise start or reconnect the structure's voters, and if their disks are lost, see copycat recover -h and copycat forget -h"
 	if f.isPrimaryDown() {
