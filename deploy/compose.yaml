@@ -1,5 +1,5 @@
-# Three nodes with mutual TLS on one machine, for trials and development. Their status pages are at
-# http://127.0.0.1:8081, 8082 and 8083. Every node can read all keys, including the CA's.
+# Three nodes with a cluster key on one machine, for trials and development. Their status pages are at
+# http://127.0.0.1:8081, 8082 and 8083.
 name: copycat
 
 x-node: &node
@@ -38,12 +38,11 @@ services:
     command:
       - |
         cd /etc/copycat
-        test -e certs/c || copycat certs certs a b c
         test -e cluster.key || copycat keygen cluster.key
     volumes: [secrets:/etc/copycat]
   a:
     <<: *node
-    command: [serve, -name, a, -host, a, -tls-dir, /etc/copycat/certs/a]
+    command: [serve, -name, a, -host, a]
     volumes:
       - {type: volume, source: a, target: /var/lib/copycat}
       - archive:/var/lib/copycat-archive
@@ -51,7 +50,7 @@ services:
     ports: ["127.0.0.1:8081:8080"]
   b:
     <<: *node
-    command: [serve, -name, b, -host, b, -tls-dir, /etc/copycat/certs/b]
+    command: [serve, -name, b, -host, b]
     volumes:
       - {type: volume, source: b, target: /var/lib/copycat}
       - archive:/var/lib/copycat-archive
@@ -59,7 +58,7 @@ services:
     ports: ["127.0.0.1:8082:8080"]
   c:
     <<: *node
-    command: [serve, -name, c, -host, c, -tls-dir, /etc/copycat/certs/c]
+    command: [serve, -name, c, -host, c]
     volumes:
       - {type: volume, source: c, target: /var/lib/copycat}
       - archive:/var/lib/copycat-archive

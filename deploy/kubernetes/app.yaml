@@ -1,5 +1,5 @@
 # Your program, as non-voting nodes without durable storage. See docs/operations/kubernetes.md.
-# Set the image, and replace the args: copycat serve only stands in for a program that calls ParseFlags.
+# Set the image, and replace the command: copycat serve only stands in for a program that calls ParseFlags.
 apiVersion: v1
 kind: Service
 metadata:
@@ -32,21 +32,14 @@ spec:
       containers:
         - name: app
           image: copycat:local
-          command: # peers dial this pod by the DNS name of its address, which the certificate covers
-            - sh
-            - -ec
-            - export COPYCAT_HOST="$(echo "$POD_IP" | sed 's/[.:]/-/g').$NAMESPACE.pod.cluster.local"; exec "$@"
-            - sh
-          args: [copycat, serve, -probes, "0.0.0.0:8080"]
+          command: [copycat, serve, -probes, "0.0.0.0:8080"]
           env:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: COPYCAT_HOST, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: COPYCAT_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: COPYCAT_PEERS, value: "copycat.$(NAMESPACE).svc.cluster.local"} # the storage nodes
             - {name: COPYCAT_NON_VOTING, value: "true"}
-            - {name: COPYCAT_BIND, value: 0.0.0.0}
             - {name: COPYCAT_DIR, value: /var/lib/copycat}
-            - {name: COPYCAT_TLS_DIR, value: /etc/copycat}
             - {name: COPYCAT_CLUSTER_KEY_FILE, value: /etc/copycat/cluster.key}
             # The status page and metrics have no login. For Prometheus, see "Monitoring" in the manual.
             - {name: COPYCAT_HTTP, value: "127.0.0.1:8081"}
@@ -61,7 +54,7 @@ spec:
             - {name: metrics, containerPort: 8081}
           volumeMounts:
             - {name: data, mountPath: /var/lib/copycat}
-            - {name: app-secrets, mountPath: /etc/copycat, readOnly: true}
+            - {name: secrets, mountPath: /etc/copycat, readOnly: true}
           resources:
             requests: {cpu: 500m, memory: 1536Mi} # see docs/operations/memory.md
           securityContext:
@@ -73,4 +66,4 @@ spec:
             timeoutSeconds: 5
       volumes:
         - {name: data, emptyDir: {}}
-        - {name: app-secrets, secret: {secretName: app, defaultMode: 0440}}
+        - {name: secrets, secret: {secretName: copycat, defaultMode: 0440}}

@@ -1,4 +1,4 @@
-# A daily backup over mutual TLS, which keeps seven files. Copy them out of the Kubernetes cluster too.
+# A daily backup with the cluster key, which keeps seven files. Copy them out of the Kubernetes cluster too.
 # Its volume is in ../kubernetes-backups, so that deleting this directory's objects keeps the backups.
 apiVersion: batch/v1
 kind: CronJob
@@ -36,7 +36,6 @@ spec:
                   exit 1
               env:
                 - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-                - {name: COPYCAT_TLS_DIR, value: /etc/copycat}
                 - {name: COPYCAT_CLUSTER_KEY_FILE, value: /etc/copycat/cluster.key}
               volumeMounts:
                 - {name: backups, mountPath: /var/lib/copycat-backups}

@@ -72,7 +72,6 @@ spec:
             - {name: COPYCAT_BOOTSTRAP_EXPECT, value: "3"} # the replicas at the first start
             - {name: COPYCAT_BIND, value: 0.0.0.0}
             - {name: COPYCAT_DIR, value: /var/lib/copycat}
-            - {name: COPYCAT_TLS_DIR, value: /etc/copycat}
             - {name: COPYCAT_CLUSTER_KEY_FILE, value: /etc/copycat/cluster.key}
             # The status page and metrics have no login. For Prometheus, see "Monitoring" in the manual.
             - {name: COPYCAT_HTTP, value: "127.0.0.1:8081"}

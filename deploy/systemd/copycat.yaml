@@ -1,6 +1,6 @@
 # /etc/copycat/copycat.yaml. The keys are the flags of copycat serve.
 
-# The address at which peers reach this node. Its certificate must include it.
+# The address at which peers reach this node.
 host: 10.1.0.1
 dc: berlin
 # Use wan if the nodes are in several regions.
@@ -8,7 +8,7 @@ profile: lan
 # All nodes share these two lines. The three found the cluster when all are running, and later ones join it.
 peers: [10.1.0.1, 10.2.0.1, 10.3.0.1]
 bootstrap-expect: 3
-tls-dir: /etc/copycat/tls
+# The same on all nodes. copycat keygen creates it.
 cluster-key-file: /etc/copycat/cluster.key
 # The status page, metrics and probes have no login.
 http: 127.0.0.1:8080

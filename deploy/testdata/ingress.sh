@@ -46,25 +46,23 @@ node() {
 	pod "$1" "$2" "$3"
 	on "$1-$2" '' copycat serve -dir "$4" -dc "$1" -profile wan -single-port -host "$3.$1.example.com" -bind 0.0.0.0 -advertise-port 443 \
 		-peers copycat-0.copycat.oslo.example.com,copycat-0.copycat.rome.example.com,copycat-0.copycat.riga.example.com \
-		-tls-dir "certs/$1" -cluster-key-file cluster.key "${@:5}" >"$4.log" 2>&1 &
+		-cluster-key-file cluster.key "${@:5}" >"$4.log" 2>&1 &
 	pid[$4]=$!
 }
 
 reads() { [ "$(copycat get -timeout 60s "$1" orders tea)" = "$2" ]; }
 
 copycat keygen cluster.key
-for s in "${sites[@]}"; do
-	copycat certs certs "$s=*.copycat.$s.example.com,*.app.$s.example.com"
-	site "$s"
-done
+for s in "${sites[@]}"; do site "$s"; done
 
 # The ingress routes the names below its own domain, to its own pods, and nothing else.
 # Each wrong destination has a server that would answer.
+copycat certs certs web
 pod rome 99 visitor
 pod oslo 98 web
 machine outsider 10.0.9.1
 for host in oslo-98 outsider; do
-	on $host '' openssl s_server -www -accept 11983 -cert certs/oslo/tls.crt -key certs/oslo/tls.key >"$host.log" 2>&1 &
+	on $host '' openssl s_server -www -accept 11983 -cert certs/web/tls.crt -key certs/web/tls.key >"$host.log" 2>&1 &
 	pid[$host]=$!
 done
 record oslo external.prod.svc.cluster.local 10.0.9.1
@@ -91,7 +89,7 @@ for number in 21 22; do
 	await grep -q ^ready app$number.log
 	copycat put -timeout 60s app$number orders tea $number
 	reads rome $number
-	await on rome-99 '' copycat status -check -tls-dir certs/rome -cluster-key-file cluster.key 10-244-0-$number.app.oslo.example.com:443
+	await on rome-99 '' copycat status -check -cluster-key-file cluster.key 10-244-0-$number.app.oslo.example.com:443
 	copycat leave -yes app$number
 	wait "${pid[app$number]}"
 done

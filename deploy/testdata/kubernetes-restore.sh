@@ -1,10 +1,9 @@
 domain=copycat.prod.svc.cluster.local
-copycat certs certs "pods=*.$domain"
-copycat keygen certs/pods/cluster.key
-cp -r certs/pods volumes/secrets
+mkdir volumes/secrets
+copycat keygen volumes/secrets/cluster.key
 
 machine old 10.0.2.1
-on old "" copycat serve -dir old -host 10.0.2.1 -cluster-key-file certs/pods/cluster.key &
+on old "" copycat serve -dir old -host 10.0.2.1 -cluster-key-file volumes/secrets/cluster.key &
 old=$!
 await copycat create old map orders
 copycat put old orders key value

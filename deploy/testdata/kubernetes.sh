@@ -1,13 +1,10 @@
 domain=copycat.prod.svc.cluster.local
 for i in 0 1 2; do machine copycat-$i 10.0.1.$((i + 1)) copycat-$i.$domain $domain; done
 machine job 10.0.2.1
-machine app 10.0.3.1 10-0-3-1.prod.pod.cluster.local
-copycat certs certs "pods=*.$domain" 'app=*.prod.pod.cluster.local'
-copycat keygen certs/pods/cluster.key
-cp certs/pods/cluster.key certs/app
-cp -r certs/pods volumes/secrets
-cp -r certs/app volumes/app-secrets
-chmod 0440 volumes/*secrets/*
+machine app 10.0.3.1
+mkdir volumes/secrets
+copycat keygen volumes/secrets/cluster.key
+chmod 0440 volumes/secrets/*
 
 metrics() { on "$1" "" curl -fsS 127.0.0.1:8081/metrics; }
 # hides_layout POD: fails if another pod reads the status page's data or the metrics.
@@ -29,14 +26,14 @@ await {{pod "copycat.yaml" "copycat-2" "startup"}}
 await {{pod "copycat.yaml" "copycat-2" "readiness"}}
 hides_layout copycat-2
 
-# A non-voting pod joins under a name that a storage node's credentials can dial.
+# A non-voting pod joins, and answers at its address.
 {{pod "app.yaml" "app" "command"}} &
 app=$!
 await {{pod "app.yaml" "app" "readiness"}}
 hides_layout app
-name=10-0-3-1.prod.pod.cluster.local:11983
-status=$(on job secrets:/etc/copycat:ro copycat status -json -tls-dir /etc/copycat -cluster-key-file /etc/copycat/cluster.key $name)
-[[ $status == *"$name"* && $status != *certificate_* ]]
+name=10.0.3.1:11983
+status=$(on job secrets:/etc/copycat:ro copycat status -json -cluster-key-file /etc/copycat/cluster.key $name)
+[[ $status == *"$name"* ]]
 stop $app
 
 # The backup uses another pod while the first is down.

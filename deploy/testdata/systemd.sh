@@ -1,9 +1,7 @@
 copycat keygen cluster.key
-copycat certs certs m1=10.1.0.1 m2=10.2.0.1 m3=10.3.0.1
 for i in 1 2 3; do
 	machine m$i 10.$i.0.1
 	mkdir volumes/etc$i
-	cp -r certs/m$i volumes/etc$i/tls
 	cp cluster.key volumes/etc$i
 	sed "s/^host: .*/host: 10.$i.0.1/" "$DEPLOY/systemd/copycat.yaml" >volumes/etc$i/copycat.yaml
 done

@@ -1,6 +1,5 @@
 {{$page := "docs/operations/deploy.md"}}
 {{doc $page "keygen"}}
-{{doc $page "copycat certs"}}
 {{doc $page "serve -dir a"}}
 {{doc $page "serve -dir b"}}
 {{doc $page "serve -dir c"}}
