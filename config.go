@@ -114,10 +114,9 @@ type Config struct {
 	// JoinTimeout is how long NewCopyCat waits for a peer (and, before that, for
 	// Hostname to resolve), and a subscription for the creation of a structure. Default 30 s.
 	JoinTimeout time.Duration
-	// AwaitOtherSite keeps a site that restarts without its link from serving data that the other site has taken
-	// over with Promote. A node with replicas then neither votes nor returns from NewCopyCat until it has reached
-	// a voting node in another data center, or a running node whose catalog has a quorum, or until this time has
-	// passed. Set it on all nodes of a cluster with two sites. With two sites, a voting node waits up to 4 s in any case.
+	// AwaitOtherSite limits how long a node that restarts waits to learn whether the other of two data centers was
+	// promoted. By default a voting node does not vote until it knows, and NewCopyCat returns within 4 s: see [ResumeSite].
+	// With a limit, NewCopyCat returns only when the wait ends. After the limit the node votes, and may lose writes.
 	AwaitOtherSite time.Duration
 
 	// NodeName optionally names the node's machine. Status and node events show it beside the NodeID. A new node

@@ -41,6 +41,9 @@ type Config struct {
 	// Removed, if not nil, reports whether an operator has declared a node permanently gone. Leaders
 	// then give up its replicas without waiting for ReplaceAfter. It must not block.
 	Removed func(id.Node) bool
+	// Held, if not nil, keeps a group's only voter from campaigning while it returns true. Withholding messages
+	// holds back all other replicas. It must not block.
+	Held func() bool
 	// Sites returns the data center of each voting node, including those that are down, if the cluster has
 	// a primary and a standby site. Otherwise it returns nil. It must not block, and nobody changes the map.
 	Sites func() map[id.Node]string

@@ -16,6 +16,7 @@ import (
 type explainer struct {
 	self     id.Node
 	leaving  bool
+	held     bool // see Config.Held
 	nodes    func() []Node
 	prober   ability.Prober   // may be nil
 	contacts ability.Contacts // may be nil
@@ -25,7 +26,8 @@ type explainer struct {
 func (h *Host) explainer() explainer {
 	p, _ := h.env.Directory.(ability.Prober)
 	c, _ := h.env.Directory.(ability.Contacts)
-	return explainer{self: h.env.Node, leaving: h.env.Leaving.Load(), nodes: h.env.LiveNodes, prober: p, contacts: c}
+	held := h.env.Held != nil && h.env.Held()
+	return explainer{self: h.env.Node, leaving: h.env.Leaving.Load(), held: held, nodes: h.env.LiveNodes, prober: p, contacts: c}
 }
 
 // waits is what a replica's status says, or what is to be said for it.
@@ -91,6 +93,9 @@ func (e *explainer) leaderless(st *GroupStatus) string {
 	}
 	if there -= len(unheard); there < need {
 		return fmt.Sprintf("no leader: this node hears from %d of %d voters, and needs %d: it may be cut off from %s%s", there, voters, need, strings.Join(unheard, ", "), who)
+	}
+	if e.held {
+		return "no leader: this node does not vote until it has heard from the other data center; copycat status says what to do" + who
 	}
 	return fmt.Sprintf("no leader, although %d of %d voters are up: an election is running, their replicas have stopped, or they cannot reach each other%s", there, voters, who)
 }

@@ -79,6 +79,7 @@ func sections() []section {
 			{"undrain", asTask(undrain), "end a drain"},
 			{"primary", asTask(primary), "show or move the primary data center"},
 			{"promote", asTask(promote), "take over in this data center after the primary one is lost"},
+			{"resume", asTask(resume), "end this data center's wait for the other one after a restart"},
 			{"upgrade", asTask(upgrade), "show the versions and the way back; finalize or hold an upgrade"},
 		}},
 		{"on the machine of a running node", false, []command{

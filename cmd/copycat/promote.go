@@ -60,7 +60,7 @@ func nextSteps(dir string) string {
 		"1. Send your clients to this data center. Programs must open their structures again.\n" +
 		"2. Stop no node until this returns: copycat wait " + display.Printable(dir) + "\n" +
 		"   Structures keep one voter while this data center has fewer than three voting nodes.\n" +
-		"3. Start the other data center only with its link. It becomes the standby, and copycat backup -superseded saves what it alone had."
+		"3. Once the other data center has its link, it becomes the standby, and copycat backup -superseded saves what it alone had."
 }
 
 // showPromotion prints a report, and then the outcome. It returns a refusal as an error.

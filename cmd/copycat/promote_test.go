@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -39,5 +40,28 @@ func TestPromoteAndPurge(t *testing.T) {
 		c.expect(0, "recorded in purges.jsonl", "purge", "-structure", "or\x1bders", "-yes")
 		c.expect(0, "nothing to remove", "purge", "-structure", "all")
 		c.expect(0, "2", "get", "or\x1bders", "tea")
+	})
+}
+
+func TestResume(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	simulate(t, "oslo rome", func(c console) {
+		c.expect(0, "is oslo", "primary", "-set", "oslo")
+		c.expect(0, "", "create", "map", "orders")
+		c.healthy()
+		c.Crash(0)
+		c.Crash(1)
+		noError(c, c.Start(0))
+		time.Sleep(30 * time.Second)
+		for _, args := range [][]string{{"status"}, {"status", "-verbose"}} {
+			if printed := c.expect(0, "copycat resume", args...); strings.Contains(printed, "copycat promote") || strings.Contains(printed, "copycat recover") {
+				c.Errorf("%v advises a promotion or a recovery:\n%s", args, printed)
+			}
+		}
+		c.expect(1, "not confirmed", "resume")
+		c.expect(0, "nodes that were waiting: 1", "resume", "-yes")
+		c.expect(0, "", "put", "orders", "tea", "2")
+		c.expect(0, `"nodes":0`, "resume", "-yes", "-json")
 	})
 }

@@ -62,6 +62,7 @@ type Owner interface {
 	Primary(context.Context) (string, error)
 	SetPrimary(ctx context.Context, name string) error
 	Promote(context.Context, nodestatus.PromoteRequest) (nodestatus.Promotion, error)
+	Resume(context.Context) (nodes int, _ error)
 	Upgrade() upgrade.State
 	FinalizeUpgrade(context.Context) error
 	HoldUpgrade(ctx context.Context, hold bool) error
@@ -73,7 +74,7 @@ func Answers(n *Node) nodestatus.Answers {
 		nodestatus.GetCluster.Route(n.cluster), nodestatus.GetNearest.Route(n.nearest), nodestatus.Primary.Route(n.primary),
 		nodestatus.Promote.Route(n.promote), operator.GetLeftovers.Route(bounded(n, n.Purger.List)), operator.PurgeLeftovers.Route(bounded(n, n.Purger.Purge)),
 		operator.PlanSuperseded.Route(bounded(n, n.planSuperseded)), operator.BackupSuperseded.Route(n.backUpSuperseded),
-		nodestatus.ChangeUpgrade.Route(n.changeUpgrade), nodestatus.TakeSnapshot.Route(n.takeSnapshot),
+		nodestatus.Resume.Route(n.resume), nodestatus.ChangeUpgrade.Route(n.changeUpgrade), nodestatus.TakeSnapshot.Route(n.takeSnapshot),
 		nodestatus.Profile.Route(bounded(n, profile)).LocalOnly(), // a profile shows the whole host program
 		nodestatus.ResolveStructure.Route(n.resolveStructure), nodestatus.ResolveNode.Route(n.resolveNode),
 		nodestatus.GetHoldings.Route(bounded(n, n.holdings)), nodestatus.GetSurvey.Route(bounded(n, n.surveyHoldings)), nodestatus.Forget.Route(bounded(n, n.forget)),
@@ -143,6 +144,11 @@ func (n *Node) promote(ctx context.Context, req nodestatus.PromoteRequest) (node
 		return report, nil
 	}
 	return report, err
+}
+
+func (n *Node) resume(ctx context.Context, _ struct{}) (nodestatus.Resumed, error) {
+	nodes, err := n.Resume(ctx)
+	return nodestatus.Resumed{Nodes: nodes}, err
 }
 
 func (n *Node) changeUpgrade(ctx context.Context, req nodestatus.UpgradeChange) (struct{}, error) {

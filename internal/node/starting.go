@@ -15,7 +15,7 @@ const (
 const (
 	stageReading   = "it is reading its data directory"
 	stageJoining   = "it is contacting its peers"
-	stageOtherSite = "it waits to learn whether the other data center has taken over (see AwaitOtherSite)"
+	stageOtherSite = "it waits to learn whether the other data center has taken over; if that is down and was not promoted, run copycat resume"
 	stageStarted   = ""
 )
 

@@ -166,6 +166,8 @@ type Structure struct {
 
 	// NeedsSite is the other of two data centers, if there is no majority without it. The command derives it.
 	NeedsSite string `json:"-"`
+	// SiteWaits says that the node waits for the other data center after its restart. The command derives it too.
+	SiteWaits bool `json:"-"`
 }
 
 // Member is one replica of a structure's group.
@@ -203,4 +205,6 @@ type Removal struct {
 	// FewestVoters is the smallest number of voters that a group in which it votes will have without it.
 	// It is zero if there is no such group with a quorum, and from an earlier release.
 	FewestVoters int `json:"fewest_voters,omitempty"`
+	// SiteWaits says that a node waits for the other site after its restart, and will go on waiting after this removal.
+	SiteWaits bool `json:"site_waits,omitempty"`
 }

@@ -51,3 +51,11 @@ const (
 	ActionNoCopy    Action = "no copy"
 	ActionNoStandby Action = "no standby"
 )
+
+// Resume ends the wait of the node's data center for the other one. It may be repeated.
+var Resume = Operation[struct{}, Resumed]{Path: "/resume"}
+
+// Resumed is the answer to Resume.
+type Resumed struct {
+	Nodes int `json:"nodes"` // that were waiting
+}

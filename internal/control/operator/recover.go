@@ -403,7 +403,7 @@ func Rebuild(dir string, cases []Case, reason string, now time.Time, done func(R
 		if err != nil {
 			return fmt.Errorf("structure %s: %w", c.Structure, err)
 		}
-		if err := node.tell(r); err != nil {
+		if err := errors.Join(node.tell(r), node.markRecovered()); err != nil {
 			return fmt.Errorf("structure %s was recovered as %s, and %s does not record it: %w", c.Structure, r.To, RecordFile, err)
 		}
 		done(r)

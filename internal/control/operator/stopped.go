@@ -89,6 +89,15 @@ func (s *stopped) tell(what any) error {
 	return err
 }
 
+// markRecovered lets the node start without waiting for the other of two sites.
+func (s *stopped) markRecovered() error {
+	f, err := openRecord(s.dir, datadir.RecoveredFile)
+	if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
 // sync makes the record's name durable.
 func (s *stopped) sync() error { return vfs.OS{}.SyncDir(s.dir) }
 

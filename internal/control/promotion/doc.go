@@ -29,4 +29,4 @@ package promotion
 //   - The catalog's sweeper applies the same rule to a replica that turns up later.
 //
 // A node hears of a timeline in the answer to any call, when it connects to the other site, and from the catalog's
-// holders in gossip. With two sites, a restarting node dials the addresses in its roster before it votes.
+// holders in gossip. With two sites, a restarting node dials the addresses in its roster before it votes: see await.go.

@@ -163,7 +163,7 @@ func (s *Service) list(ctx context.Context, req *listRequest) (*listing, error) 
 // question is the request of rpc.MethodIncarnations. An earlier release sends an empty one.
 type question struct {
 	Timeline uint32
-	Starting bool         `json:",omitempty"` // asks for Held and Quorum
+	Starting bool         `json:",omitempty"` // asks for Held, Quorum and Informed
 	List     *listRequest `json:",omitempty"`
 	Deleted  *deletions   `json:",omitempty"`
 }
@@ -174,6 +174,7 @@ type incarnations struct {
 	Listing    *listing   `json:",omitempty"`
 	Held       []id.Group // its replicas that a recovery, or the promotion of an earlier release, may have rebuilt
 	Quorum     bool       // it has started, and its catalog has a quorum
+	Informed   *bool      `json:",omitempty"` // see Service.hasEvidence; nil from release 0.13
 	TakingOver bool       // more groups are about to be rebuilt
 
 	err error
@@ -215,7 +216,7 @@ func (s *Service) ServeIncarnations(ctx context.Context, from id.Node, request [
 		}
 	}
 	if q.Starting {
-		a.Held, a.Quorum = s.rebuiltHere(), s.hasQuorum(ctx)
+		a.Held, a.Quorum, a.Informed = s.rebuiltHere(), s.hasQuorum(ctx), new(s.hasEvidence())
 	}
 	return json.Marshal(a)
 }

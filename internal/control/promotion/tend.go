@@ -10,8 +10,9 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 )
 
-// Tend does the periodic work after a promotion in this site.
+// Tend does the periodic work: it collects evidence for neighbors that restart, and follows up a promotion in this site.
 func (s *Service) Tend(ctx context.Context) {
+	s.noteLeader()
 	// A node stops being treated as down once gossip has noticed its loss, or it answers again.
 	rpc.AskAll(ctx, probeTime, s.Peers.MarkedDown(), func(ctx context.Context, node id.Node) struct{} {
 		if known, _ := s.Peers.Known(node); !known.Alive || s.reach(ctx, node) == nil {
@@ -54,6 +55,9 @@ func (s *Service) Watch(ctx context.Context) {
 	}) {
 		if a.err == nil {
 			answered++
+		}
+		if peer, _ := s.Peers.Recorded(nodes[i]); a.err == nil && !a.TakingOver && s.votesElsewhere(peer) {
+			s.informed.Store(true)
 		}
 		if !s.Timelines.Behind() || a.History.Last() <= s.Timelines.Current() {
 			continue

@@ -111,6 +111,23 @@ func firstOf(items []string, separator string) string {
 	return strings.Join(items, separator)
 }
 
+// explainWait adds to the cause of an outage that a site waits. Nodes that do not wait know nothing of that, so it
+// also replaces their remedies. down may be nil.
+func explainWait(down *Cause, conditions []Condition) {
+	if down == nil || !slices.ContainsFunc(conditions, func(c Condition) bool { return c.Advises(reason.Resume) }) {
+		return
+	}
+	down.Text += " This data center has restarted, and waits to learn whether the other one has taken over."
+	down.Remedy = sentence(condition.ResumeRemedy)
+	for i, c := range conditions {
+		if c.Kind.FollowsFromWait() {
+			conditions[i].Remedy, conditions[i].RemedyCode = condition.ResumeRemedy, reason.Resume
+		}
+	}
+}
+
+func sentence(remedy string) string { return strings.ToUpper(remedy[:1]) + remedy[1:] + "." }
+
 // otherCluster returns the Cause for a node whose peers look stopped because they belong to another cluster, or nil.
 // A standby site that could be promoted gets that advice instead.
 func otherCluster(conditions []Condition) *Cause {
@@ -120,7 +137,7 @@ func otherCluster(conditions []Condition) *Cause {
 	}
 	return &Cause{
 		Text:   "Another cluster runs in place of this one: " + conditions[i].Cause + ".",
-		Remedy: strings.ToUpper(condition.OtherClusterRemedy[:1]) + condition.OtherClusterRemedy[1:] + ".",
+		Remedy: sentence(condition.OtherClusterRemedy),
 	}
 }
 

@@ -38,6 +38,7 @@ func Merge(s Survey) Cluster {
 	if down != nil && (advisedPromotion || c.Standby.isPrimaryDown(c.Nodes)) {
 		down.Remedy = lostSiteRemedy
 	}
+	explainWait(down, c.Conditions)
 	return c
 }
 

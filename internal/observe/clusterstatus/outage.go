@@ -47,6 +47,7 @@ func FindOutage(nodes []Node, conditions []Condition) Outage {
 	if o.Cause != nil && slices.ContainsFunc(conditions, func(c Condition) bool { return c.Advises(reason.Promote) }) {
 		o.Cause.Remedy = lostSiteRemedy
 	}
+	explainWait(o.Cause, conditions)
 	return o
 }
 

@@ -72,6 +72,7 @@ const (
 	StandbyMissing         = "standby_missing"
 	PromotionFork          = "promotion_fork"
 	PromotionPending       = "promotion_pending"
+	AwaitingOtherSite      = "awaiting_other_site"
 	ThirdSite              = "third_site"
 	PartlyAltered          = "partly_altered"
 	ArchiveLagging         = "archive_lagging"
@@ -111,6 +112,11 @@ const OtherClusterRemedy = "if the other cluster replaces this node's, as after 
 // PromoteRemedy is the remedy for a lost quorum whose majority is in the other of two sites.
 const PromoteRemedy = `start or reconnect the other site; if it is lost, take over here with copycat promote: see "Two sites", docs/operations/two-sites.md`
 
+// ResumeRemedy is the remedy on a node that has restarted and waits for the other of two sites. It must not advise a
+// promotion: if the other site was promoted meanwhile, a second one would discard that site's acknowledged writes.
+const ResumeRemedy = "start or reconnect the other data center; if it is down and was not promoted, run copycat resume; " +
+	"if it is gone permanently, run copycat remove-node for each of its nodes"
+
 // ArchiveQuorumRemedy is the remedy for an archiver that fails because a structure has no quorum.
 const ArchiveQuorumRemedy = "start the nodes that are down, or see the other conditions; the archiver resumes by itself"
 
@@ -131,6 +137,9 @@ func (k Kind) FollowsFromCredentials() bool {
 
 // FollowsFromOtherCluster reports whether a node can have k because its peers now belong to another cluster.
 func (k Kind) FollowsFromOtherCluster() bool { return k == WrongCluster || k.FollowsFromCredentials() }
+
+// FollowsFromWait reports whether a node can have k because its site waits for the other one.
+func (k Kind) FollowsFromWait() bool { return k == NoQuorum || k == NoReplica || k == NoCatalog }
 
 // Rank is lower for causes than for their consequences.
 func (k Kind) Rank() int {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 )
 
@@ -43,4 +44,20 @@ func (f *Facts) pendingPromotionConditions() []Condition {
 		Remedy: "start or reconnect the promoted site's voting nodes; if the promotion was a rehearsal and they are gone, " +
 			"stop every process that took part in it, delete its data directory, and then restart this node",
 	}}
+}
+
+// blameWait reports that the node waits for the other site, and points the remedies of the consequences to that.
+func (f *Facts) blameWait(found []Condition) []Condition {
+	if !f.AwaitsOtherSite {
+		return found
+	}
+	for i, c := range found {
+		if c.Kind.FollowsFromWait() {
+			found[i].Remedy = condition.ResumeRemedy
+		}
+	}
+	return append(found, Condition{
+		Kind: condition.AwaitingOtherSite, Severity: condition.Critical, Remedy: condition.ResumeRemedy,
+		Cause: fmt.Errorf("%w: this node has restarted, and does not vote until it learns whether the other data center has taken over", fault.ErrNoQuorum),
+	})
 }

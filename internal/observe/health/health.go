@@ -58,6 +58,7 @@ type Facts struct {
 	Nodes              []gossip.Node // all that gossip knows
 	Peers              []gossip.Node // the others that are alive and not leaving
 	Fork               *datadir.Fork
+	AwaitsOtherSite    bool             // the node has restarted, and does not know whether the other site has been promoted
 	PromotedPeer       id.Node          // it has told of a promotion that this node has yet to follow
 	Expected           []gossip.Node    // Nodes with the lost ones, and without the removed ones
 	Succeeded          []id.Node        // those of Expected in whose place another data directory runs
@@ -130,7 +131,7 @@ func (f *Facts) Conditions() []Condition {
 		f.readDelayConditions(),
 		f.divergenceConditions(),
 	)
-	found = f.blameAddress(found)
+	found = f.blameAddress(f.blameWait(found))
 	found = blameCredentials(f.blameOtherCluster(append(found, f.rejectionConditions(found)...)))
 	for i, c := range found {
 		if f.NameOf != nil {
@@ -155,6 +156,7 @@ func Wire(conditions []Condition) (out []condition.Condition) {
 
 var remedyCodes = map[string]reason.Code{
 	condition.PromoteRemedy:       reason.Promote,
+	condition.ResumeRemedy:        reason.Resume,
 	condition.ArchiveQuorumRemedy: reason.ArchiveQuorum,
 	condition.OtherClusterRemedy:  reason.OtherCluster,
 }

@@ -38,3 +38,15 @@ func TestPromotionIsAdvisedWhereItApplies(t *testing.T) {
 		}
 	}
 }
+
+// A promotion would discard the writes of a site that was promoted meanwhile.
+func TestWaitingNodeIsAdvisedOnlyToResume(t *testing.T) {
+	for _, waits := range []bool{false, true} {
+		f := Facts{AwaitsOtherSite: waits}
+		found := f.blameWait([]Condition{{Kind: condition.NoQuorum, Remedy: condition.PromoteRemedy}, {Kind: condition.DiskFull}})
+		isReported := found[len(found)-1].Kind == condition.AwaitingOtherSite
+		if isReported != waits || (found[0].Remedy == condition.ResumeRemedy) != waits || found[1].Remedy != "" {
+			t.Errorf("waits: %t; the conditions are %+v", waits, found)
+		}
+	}
+}

@@ -33,6 +33,7 @@ var gracePeriods = map[condition.Kind]time.Duration{
 	condition.SiteDependency:     3 * time.Second,
 	condition.ReadDelayTooShort:  2 * time.Second,
 	condition.PromotionPending:   10 * time.Second,
+	condition.AwaitingOtherSite:  4 * time.Second,
 	condition.VoterDown:          10 * time.Second,
 
 	condition.ArchiveLagging: 5 * time.Second,

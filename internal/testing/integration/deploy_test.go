@@ -266,7 +266,7 @@ func TestKeyRotationWaitsForACompleteCopy(t *testing.T) {
 			d.t.Errorf("the condition of an encrypted structure is %v", c)
 		}
 		d.check(errors.Join(ring.Add(2, bytes.Repeat([]byte{2}, 32)), ring.Use(2)))
-		d.expectSnapshot(20*time.Minute, false)
+		d.expectSnapshot(3*time.Minute, false)
 		if c := d.condition(copycat.ConditionLogNotCompacted); !strings.Contains(c.String(), "key rotation cannot finish") {
 			d.t.Errorf("the condition of the rotation is %v", c)
 		}
@@ -290,7 +290,7 @@ func TestIncompleteCopyKeepsTheLogBesideAFullDisk(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		d.FillDisk(2)
 		d.send(job, 5, `{"Note":"`+strings.Repeat("x", 1<<20)+`"}`)
-		d.expectSnapshot(20*time.Minute, false)
+		d.expectSnapshot(3*time.Minute, false)
 		d.check(job.Unsubscribe(d.t.Context()))
 		d.expectNotes(d.Node(0), 1)
 	})

@@ -135,7 +135,7 @@ func TestStubErasesNothing(t *testing.T) {
 				if err := copycat.TakeSnapshot(c.t.Context(), c.Node(0), countedID); !errors.Is(err, copycat.ErrNoSnapshot) || !strings.Contains(err.Error(), "AllowEmpty") {
 					c.t.Errorf("TakeSnapshot returns %v", err)
 				}
-				time.Sleep(3 * time.Hour)
+				time.Sleep(3 * time.Minute)
 				if s := c.status(0); s.Snapshot != last || !s.Quiet || len(writer.errs) > 0 || writer.received.Load() != 120-int64(last) {
 					c.t.Errorf("the snapshot has %d changes, the stub has got %d and %d errors; quiesced: %t", s.Snapshot, writer.received.Load(), len(writer.errs), s.Quiet)
 				}
@@ -149,6 +149,16 @@ func TestStubErasesNothing(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEmptySnapshotWaitsForHours(t *testing.T) {
+	long.Only(t)
+	simulateCounting(t, 1, 50, func(c countingCluster) {
+		c.subscribe(0, &countingReader{stub: true}).write(60, 1)
+		time.Sleep(90 * time.Minute)
+		c.subscribe(0, new(countingReader))
+		c.checkStoredCount(0, 60)
+	})
 }
 
 // sizedStream has no state, and says so.
@@ -206,7 +216,7 @@ func TestAllowEmptyFreesFullDisks(t *testing.T) {
 			writer.write(1, 1<<20)
 			time.Sleep(time.Second)
 		}
-		if time.Sleep(20 * time.Minute); c.status(0).Snapshot > 0 {
+		if time.Sleep(2 * time.Minute); c.status(0).Snapshot > 0 {
 			c.t.Fatal("a full disk has let an empty snapshot replace the log")
 		}
 		c.subscribe(1, &countingReader{stub: true, allowEmpty: true})

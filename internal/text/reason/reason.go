@@ -11,6 +11,7 @@ const (
 	NodeDown      Code = "down"           // a node answers on neither port
 	TooFewNodes   Code = "too_few_nodes"  // a group has fewer voters than desired, and no node can take another
 	Promote       Code = "promote"        // condition.PromoteRemedy
+	Resume        Code = "resume"         // condition.ResumeRemedy
 	ArchiveQuorum Code = "archive_quorum" // condition.ArchiveQuorumRemedy
 	OtherCluster  Code = "other_cluster"  // condition.OtherClusterRemedy
 )

@@ -31,6 +31,7 @@ type Config struct {
 	Logger            *slog.Logger
 	Events            func(api.Event)
 	Removed           func(id.Node) bool
+	Held              func() bool
 	Sites             func() map[id.Node]string
 	FeatureLevel      func(id.Node) (level uint32, known bool)
 	Unhosted          func(id.Group)

@@ -82,7 +82,7 @@ const birthCampaignTicks = 10
 // campaignAtBirth has one replica of a group that was just born ask for the lead at
 // once, instead of everybody waiting out an election time-out.
 func (g *Replica) campaignAtBirth() {
-	if g.campaignTicks == 0 || g.catchingUp {
+	if g.campaignTicks == 0 || g.catchingUp || g.isHeld() {
 		return
 	}
 	g.campaignTicks--
@@ -90,6 +90,11 @@ func (g *Replica) campaignAtBirth() {
 		return // every other tick: an answer takes a round trip
 	}
 	g.rn.campaign(g.log)
+}
+
+// isHeld reports whether the replica could elect itself without a message, and must not. See raftgroup.Config.Held.
+func (g *Replica) isHeld() bool {
+	return g.lead == raft.None && len(g.state.Conf.GetVoters()) == 1 && g.host.Held != nil && g.host.Held()
 }
 
 // shelve records that this replica is kept and never started again: superseded, or quarantined

@@ -38,7 +38,7 @@ func (r *reelection) tick(g *Replica) {
 		*r = reelection{}
 		return
 	}
-	if !g.host.activity.hasManyGroups() || g.catchingUp || g.now.Before(r.next) {
+	if !g.host.activity.hasManyGroups() || g.catchingUp || g.isHeld() || g.now.Before(r.next) {
 		return
 	}
 	if !g.seesMajority() || g.host.reelections.Add(1) > reelectionsPerTick {

@@ -72,7 +72,7 @@ func (g *Replica) step(events []event, ticks int) {
 		ticks = 0 // of before it fell quiet
 	}
 	switch {
-	case !g.health.MayWrite():
+	case !g.health.MayWrite(), g.isHeld():
 	case g.disk.isWritingItsVote(g.lead): // its time-out begins when it has asked or answered, or slow disks would never elect
 	case !g.catchingUp || g.isLeader(): // else an election might be due
 		for range g.raftTicks(ticks) {

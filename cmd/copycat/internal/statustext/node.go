@@ -202,7 +202,7 @@ func printNotes(out *display.Printer, s nodestatus.Status, labels nodeLabels, ca
 	var notes []note
 	other := otherSite(s)
 	for _, g := range shardsUnderStores(s.Structures) {
-		g.NeedsSite = neededSite(g, other)
+		g.NeedsSite, g.SiteWaits = neededSite(g, other), isSiteWaiting(s)
 		for _, text := range notesOn(g, labels, causeShown) {
 			notes = append(notes, note{subjectName(g.ID, g.Name), text})
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/internal/text/reason"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -72,7 +73,7 @@ func printStatus(out *display.Printer, s nodestatus.Status) {
 		for i, m := range g.Members {
 			g.Members[i].NodeName = cmp.Or(m.NodeName, hosts[m.NodeID])
 		}
-		g.NeedsSite = neededSite(g, other)
+		g.NeedsSite, g.SiteWaits = neededSite(g, other), isSiteWaiting(s)
 		printStructure(out, g, alive)
 	}
 }
@@ -196,12 +197,18 @@ func runs(g nodestatus.Structure) bool {
 	return g.Role != string(raftgroup.RoleStopped) && g.Role != string(raftgroup.RoleAwaitingSnapshot)
 }
 
+func isSiteWaiting(s nodestatus.Status) bool {
+	return slices.ContainsFunc(s.Conditions, func(c condition.Condition) bool { return c.Advises(reason.Resume) })
+}
+
 // unled says how bad it is that a structure has no leader, and what to do.
 func unled(g nodestatus.Structure) string {
 	voters, dead := CountVoters(g)
 	switch {
 	case !runs(g):
 		return "this replica does not run, and knows no leader: copycat status on the other nodes says whether there is one"
+	case g.SiteWaits:
+		return "no leader, because this node waits for the other data center: " + condition.ResumeRemedy
 	case dead > 0 && !majority.Is(voters-dead, voters) && g.NeedsSite != "":
 		return fmt.Sprintf("no leader, so changes wait: start or reconnect the nodes in %s. If that site is lost, take over here: copycat promote -h", display.Printable(g.NeedsSite))
 	case dead > 0 && !majority.Is(voters-dead, voters):

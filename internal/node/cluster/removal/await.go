@@ -2,10 +2,12 @@ package removal
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/fault"
 )
 
 // roundPause separates two rounds of a removal.
@@ -27,6 +29,9 @@ func Await(ctx context.Context, round func() (nodestatus.Removal, error)) error 
 		return err
 	}
 	for unfinished(left) != nil {
+		if left.SiteWaits && left.Leaderless > 0 { // only the operator can end that
+			return fmt.Errorf("the removal is recorded, but not complete: %w: %w", fault.ErrNoQuorum, unfinished(left))
+		}
 		select {
 		case <-time.After(roundPause):
 		case <-ctx.Done():
@@ -44,6 +49,8 @@ func Await(ctx context.Context, round func() (nodestatus.Removal, error)) error 
 // unfinished says what a removal waits for, or returns nil.
 func unfinished(left nodestatus.Removal) error {
 	switch {
+	case left.SiteWaits && left.Leaderless > 0:
+		return errors.New("this data center has restarted, and waits for the other one: remove all nodes of that one, or run copycat resume")
 	case len(left.Unreached) > 0:
 		return fmt.Errorf("not all nodes have recorded it, so repeat it: %q", left.Unreached)
 	case left.Leaderless > 0:

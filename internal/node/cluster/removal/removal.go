@@ -50,6 +50,8 @@ type Service struct {
 	Peers     *peers.View
 	Log       *slog.Logger
 	Survey    func(context.Context) (clusterstatus.Survey, error)
+	// Awaited returns the nodes of the other site while this node waits for them after its restart.
+	Awaited func() []id.Node
 }
 
 type removalRequest struct {
@@ -73,6 +75,7 @@ type removalAnswer struct {
 	CatalogVoters []id.Node        `json:"catalog_voters,omitempty"` // as the replica here knows them
 	Stalled       []stalledReplica `json:"stalled,omitempty"`        // of those in Listed
 	Led           []id.Structure   `json:"led,omitempty"`            // of removalRequest.Stalled, those that this node leads
+	Waits         bool             `json:"waits,omitempty"`          // for other nodes of the other site, so that its replicas elect no leader
 	Unstored      bool             `json:"unstored,omitempty"`       // the disk is too full to store the removal
 
 	from id.Node
@@ -121,6 +124,7 @@ func sumRemoval(name string, answers []removalAnswer) (out nodestatus.Removal, e
 			out.Unreached = append(out.Unreached, fmt.Sprintf("node %s: %v", a.from, a.err))
 		}
 		known = known || a.Known
+		out.SiteWaits = out.SiteWaits || a.Waits
 		out.Listed += a.Listed
 		out.Leaderless += a.Leaderless
 		out.FewestVoters = fewest(out.FewestVoters, a.FewestVoters)
@@ -183,6 +187,7 @@ func (s *Service) answerRemoval(req removalRequest) (a removalAnswer, err error)
 	a.Led = s.led(req.Stalled) // first, so that Listed is no older
 	live := s.Peers.LiveVoters()
 	isGone := func(n id.Node) bool { return n == gone || IsRemoved(s.Dir, n) }
+	a.Waits = slices.ContainsFunc(s.Awaited(), func(n id.Node) bool { return !isGone(n) })
 	for st := range s.Host.Statuses() {
 		members := slices.AppendSeq(slices.Collect(maps.Values(st.Voters)), maps.Values(st.Learners))
 		if st.Failed || st.Deleted || !slices.Contains(members, gone) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/placement"
 )
 
@@ -148,5 +149,16 @@ func TestFewestIgnoresNodesWithoutACount(t *testing.T) {
 	left, err := sumRemoval("gone", []removalAnswer{{Known: true}, {FewestVoters: 3}, {FewestVoters: 5}, {}})
 	if left.FewestVoters != 3 || err != nil {
 		t.Errorf("got %d voters and %v, want 3", left.FewestVoters, err)
+	}
+}
+
+func TestRemovalDoesNotOutwaitAWaitingSite(t *testing.T) {
+	t.Parallel()
+	left, err := sumRemoval("n", []removalAnswer{{Known: true, Listed: 1, Leaderless: 1}, {Waits: true}})
+	if err == nil {
+		err = Await(t.Context(), func() (nodestatus.Removal, error) { return left, nil })
+	}
+	if !errors.Is(err, fault.ErrNoQuorum) || !strings.Contains(err.Error(), "copycat resume") {
+		t.Errorf("the removal returns %v", err)
 	}
 }

@@ -84,7 +84,7 @@ func (v *flagValues) settings() []setting.Setting {
 		setting.Bool("bootstrap", &v.Bootstrap, "create a cluster if no peer answers; set it on one node only"),
 		setting.Number("bootstrap-expect", &v.BootstrapExpect, "`number` of voting nodes in -peers that found a cluster together; set it on all nodes"),
 		setting.Duration("join-timeout", &v.JoinTimeout, "`time` to wait for a peer at startup, and for the creation of a structure (default 30s)"),
-		setting.Duration("await-other-site", &v.AwaitOtherSite, "`time` that a restart waits to learn whether the other data center has taken over; with two sites, up to 4s even if 0"),
+		setting.Duration("await-other-site", &v.AwaitOtherSite, "`time` after which a restarted node votes without knowing whether the other data center has taken over; 0 means never"),
 		setting.String("name", &v.NodeName, "`name` of this node, for status and events, and to recognize its replacement"),
 		setting.String("dc", &v.DataCenter, "`name` of this node's data center"),
 		setting.String("rack", &v.Rack, "`name` of this node's rack"),

@@ -173,6 +173,14 @@ func (d *Dir) Save() error {
 	return d.Change(func(*Identity) {})
 }
 
+// RecoveredFile is an empty file that copycat recover leaves in a directory, for the node's next start.
+const RecoveredFile = "recovered"
+
+// TakeRecovered removes RecoveredFile, and reports whether it was there.
+func (d *Dir) TakeRecovered() bool {
+	return d.fs.Remove(path.Join(d.dir, RecoveredFile)) == nil && d.fs.SyncDir(d.dir) == nil
+}
+
 // Append adds data to the end of a file in the directory, durably. It creates the file if needed.
 func (d *Dir) Append(name string, data []byte) (err error) {
 	d.writing.Lock()

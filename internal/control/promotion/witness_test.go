@@ -1,0 +1,68 @@
+package promotion
+
+import (
+	"context"
+	"testing"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/transport"
+)
+
+func TestWhatEndsTheWait(t *testing.T) {
+	t.Parallel()
+	var (
+		silentFar  = witness{incarnations{err: context.DeadlineExceeded}, true}
+		refusedFar = witness{incarnations{err: transport.ErrRefused}, true}
+		waitingFar = witness{incarnations{Informed: new(false)}, true}
+
+		silent     = witness{incarnations: incarnations{err: context.DeadlineExceeded}}
+		unsure     = witness{incarnations: incarnations{Informed: new(false)}}
+		sure       = witness{incarnations: incarnations{Informed: new(true)}}
+		old        = witness{}
+		oldWithAll = witness{incarnations: incarnations{Quorum: true}}
+	)
+	for name, c := range map[string]struct {
+		witnesses []witness
+		isStrict  bool
+		want      finding
+	}{
+		"nobody answers":                      {[]witness{silent, silentFar}, false, uninformed},
+		"the other site answers":              {[]witness{unsure, silentFar, waitingFar}, true, informed},
+		"a neighbor without evidence":         {[]witness{unsure, silentFar}, false, uninformed},
+		"a neighbor with evidence":            {[]witness{silentFar, sure}, true, informed},
+		"the other site refuses connections":  {[]witness{silent, unsure, refusedFar}, false, stopped},
+		"a part of it refuses connections":    {[]witness{silentFar, refusedFar}, false, uninformed},
+		"a neighbor of 0.13":                  {[]witness{old, silentFar}, false, informed},
+		"the same, with a configured wait":    {[]witness{old, silentFar}, true, uninformed},
+		"one of 0.13 whose catalog can write": {[]witness{oldWithAll, silentFar}, true, informed},
+	} {
+		if got := conclude(c.witnesses, c.isStrict); got != c.want {
+			t.Errorf("%s: finding %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestWhenTheOtherSiteCanHaveTakenOver(t *testing.T) {
+	t.Parallel()
+	self, far := id.Node{1}, id.Node{2}
+	here, there := map[id.Replica]id.Node{1: self}, map[id.Replica]id.Node{2: far}
+	for name, c := range map[string]struct {
+		there   []id.Node
+		catalog raftgroup.GroupStatus
+		want    bool
+	}{
+		"its nodes were removed":       {nil, raftgroup.GroupStatus{Voters: there}, false},
+		"the catalog is only here":     {[]id.Node{far}, raftgroup.GroupStatus{Voters: here}, false},
+		"a voter there":                {[]id.Node{far}, raftgroup.GroupStatus{Voters: there}, true},
+		"a learner there":              {[]id.Node{far}, raftgroup.GroupStatus{Voters: here, Learners: there}, true},
+		"a former voter there":         {[]id.Node{far}, raftgroup.GroupStatus{Voters: here, Outgoing: there}, true},
+		"no copy of the catalog":       {[]id.Node{far}, raftgroup.GroupStatus{}, true},
+		"the copy is replaying":        {[]id.Node{far}, raftgroup.GroupStatus{Voters: here, Applied: 1, Commit: 2}, true},
+		"the copy has stopped running": {[]id.Node{far}, raftgroup.GroupStatus{Voters: here, Failed: true}, true},
+	} {
+		if got := mayBeReplaced(c.there, &c.catalog, func(node id.Node) bool { return node == self }); got != c.want {
+			t.Errorf("%s: %t, want %t", name, got, c.want)
+		}
+	}
+}
