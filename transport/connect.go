@@ -181,9 +181,7 @@ func (t *Transport) connectAs(ctx context.Context, me *identity, p *peer, via id
 	if me.cluster.IsZero() {
 		return nil, fmt.Errorf("%w: this node", ErrNotReady)
 	}
-	if own, ok := t.cfg.Resolve(me.node); ok {
-		me.address = addressTag(own)
-	}
+	t.tagAddress(me)
 	me.floor = p.floor()
 	defer func() { t.takeAnswer(p.node, err) }()
 	if via != direct {

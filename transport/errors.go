@@ -1,6 +1,9 @@
 package transport
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 // Errors of the life cycle and of sending. Those of calls and fetches are wrapped
 // with what was tried and with which node.
@@ -65,4 +68,6 @@ var (
 	// ErrMalformed says that bytes on a connection are not what the protocol
 	// allows. The connection is closed.
 	ErrMalformed = errors.New("malformed")
+	// ErrOtherProtocol is the ErrMalformed of a handshake that does not begin like a node's.
+	ErrOtherProtocol = fmt.Errorf("%w", ErrMalformed)
 )

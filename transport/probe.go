@@ -2,6 +2,8 @@ package transport
 
 import (
 	"context"
+	"fmt"
+	"net"
 
 	"github.com/copycat-replication/copycat/id"
 )
@@ -15,5 +17,36 @@ func (t *Transport) Probe(ctx context.Context, to id.Node) error {
 		return err
 	}
 	_, err = p.calls.connect(ctx, p, purposeCalls)
+	return err
+}
+
+// Greet completes one handshake with a node over connections that dial makes to address. Unlike Introduce, it tries
+// no relay and no other address, and changes nothing about the peer. If it has dialed again in clear text, an error
+// includes the ErrKeyAlone of the first attempt.
+func (t *Transport) Greet(ctx context.Context, node id.Node, address string, dial func(context.Context) (net.Conn, error)) error {
+	if !t.enter() {
+		return ErrClosed
+	}
+	defer t.wg.Done()
+	me, err := t.dialer(purposeFetch)
+	if err != nil {
+		return err
+	}
+	t.tagAddress(me)
+	var failure error
+	c, err := me.orClearText(func() (c *conn, _ error) {
+		raw, err := dial(ctx)
+		if err == nil {
+			c, err = t.shakeHands(ctx, me, raw, address, node, purposeFetch)
+		}
+		if failure != nil && err != nil {
+			err = fmt.Errorf("%w; in clear text: %w", failure, err)
+		}
+		failure = err
+		return c, err
+	})
+	if err == nil {
+		t.release(c.raw)
+	}
 	return err
 }

@@ -92,6 +92,13 @@ func addressTag(address string) uint64 {
 	return h.Sum64() | 1
 }
 
+// tagAddress has a dialer's hello say where the cluster locates this node.
+func (t *Transport) tagAddress(me *identity) {
+	if own, ok := t.cfg.Resolve(me.node); ok {
+		me.address = addressTag(own)
+	}
+}
+
 // vet returns ErrDuplicateNode if another process of the peer than remote answers.
 // It blocks while it probes.
 func (p *peer) vet(ctx context.Context, remote remoteNode) error {

@@ -254,7 +254,7 @@ func readRecord(r io.Reader) (record, error) {
 		return record{}, fmt.Errorf("read handshake: %w", err)
 	}
 	if string(raw[:4]) != recordMagic {
-		return record{}, fmt.Errorf("%w: handshake begins with %x", ErrMalformed, raw[:4])
+		return record{}, fmt.Errorf("%w: handshake begins with %x", ErrOtherProtocol, raw[:4])
 	}
 	if raw[4] > versionMajor {
 		return record{}, fmt.Errorf("%w: the other side speaks %d.%d, this one %d.%d",

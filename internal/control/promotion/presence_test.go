@@ -63,7 +63,11 @@ func TestPresence(t *testing.T) {
 		"another node":               {failedIn(greeting, transport.ErrWrongNode), lost},
 		"another cluster":            {failedIn(greeting, transport.ErrWrongCluster), lost},
 		"a web server":               {sighting{call: webServer, visit: failedIn(greeting, webServer).visit}, lost},
-		"a web server, without TLS":  {failedIn(greeting, transport.ErrMalformed), lost},
+		"a web server, without TLS":  {failedIn(greeting, transport.ErrOtherProtocol), lost},
+		"a corrupt handshake":        {failedIn(greeting, transport.ErrMalformed), inDoubt},
+		"a key, to certificates":     {failedIn(greeting, errors.Join(transport.ErrKeyAlone, alert, io.EOF)), inDoubt},
+		"a key, to a web server":     {failedIn(greeting, errors.Join(transport.ErrKeyAlone, webServer, io.EOF)), lost},
+		"a key, to another node":     {failedIn(greeting, errors.Join(transport.ErrKeyAlone, plainNode, transport.ErrWrongCluster)), lost},
 	} {
 		got, cause := c.judge()
 		if needsCause := got == running || got == inDoubt; got != c.want || needsCause != (cause != "") {

@@ -45,7 +45,7 @@ func (s *Service) sight(ctx context.Context, node id.Node) (seen sighting) {
 	ways.Go(func() { seen.gossips = s.Peers.Gossips(probing, node) })
 	ways.Go(func() { seen.call = s.reach(probing, node) })
 	recorded, _ := s.Peers.Recorded(node)
-	seen.visit = visitor{s.Network, func(ctx context.Context) error { return s.Transport.Introduce(ctx, node) }}.visit(ctx, recorded.Transport)
+	seen.visit = visitor{s.Network, s.Transport.Greet}.visit(ctx, node, recorded.Transport)
 	ways.Wait()
 	return seen
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/sys/oneport"
 )
 
@@ -18,11 +19,11 @@ const lookupTime = 1500 * time.Millisecond
 // visitor connects to a node at its advertised address. Unlike the transport, it falls back on no other address.
 type visitor struct {
 	network *oneport.Port
-	greet   func(context.Context) error
+	greet   func(ctx context.Context, node id.Node, address string, dial func(context.Context) (net.Conn, error)) error
 }
 
 // visit gives the node probeTime from the moment that its name has resolved.
-func (v visitor) visit(ctx context.Context, address string) visit {
+func (v visitor) visit(ctx context.Context, node id.Node, address string) visit {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return visit{ended: locating, err: err}
@@ -30,7 +31,7 @@ func (v visitor) visit(ctx context.Context, address string) visit {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan visit, 1)
-	go func() { done <- v.connect(ctx, address) }()
+	go func() { done <- v.connect(ctx, node, address) }()
 	if v.network.Dialer == nil { // the program's Dial may resolve names in its own way
 		if _, err := v.lookUp(ctx, host); err != nil {
 			cancel()
@@ -49,20 +50,22 @@ func (v visitor) lookUp(ctx context.Context, host string) ([]netip.Addr, error) 
 }
 
 // connect dials and greets the node, until ctx ends.
-func (v visitor) connect(ctx context.Context, address string) visit {
-	c, err := v.network.Dial(ctx, address)
-	if err == nil {
-		_ = c.Close() // nothing was written
-		err = v.greet(ctx)
-		return visit{ended: greeting, err: err, timedOut: ctx.Err() != nil}
+func (v visitor) connect(ctx context.Context, node id.Node, address string) visit {
+	var dialError error
+	err := v.greet(ctx, node, address, func(ctx context.Context) (c net.Conn, _ error) {
+		c, dialError = v.network.Dial(ctx, address)
+		return c, dialError
+	})
+	result := visit{ended: dialing, err: err, timedOut: ctx.Err() != nil}
+	switch _, unresolved := errors.AsType[*net.DNSError](dialError); {
+	case dialError == nil:
+		result.ended = greeting
+	case unresolved:
+		result.ended = locating
+	case v.network.Dialer != nil && !v.isAbout(ctx, address, dialError):
+		result.ended = proxying
 	}
-	failed := visit{ended: dialing, err: err, timedOut: ctx.Err() != nil}
-	if _, unresolved := errors.AsType[*net.DNSError](err); unresolved {
-		failed.ended = locating
-	} else if v.network.Dialer != nil && !v.isAbout(ctx, address, err) {
-		failed.ended = proxying
-	}
-	return failed
+	return result
 }
 
 // isAbout reports whether an error of the program's Dial is that of a direct connection to an address. A proxy that is

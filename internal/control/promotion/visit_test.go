@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/sys/oneport"
 )
 
@@ -40,6 +41,12 @@ func TestVisit(t *testing.T) {
 	fails := func(err error) func(context.Context) error { return func(context.Context) error { return err } }
 	refusedBy := func(op, address string) func(context.Context) error {
 		return fails(&net.OpError{Op: op, Addr: net.TCPAddrFromAddrPort(netip.MustParseAddrPort(address)), Err: syscall.ECONNREFUSED})
+	}
+	greet := func(ctx context.Context, _ id.Node, _ string, dial func(context.Context) (net.Conn, error)) error {
+		if _, err := dial(ctx); err != nil {
+			return err
+		}
+		return hangs(ctx)
 	}
 	const node = "node.test:7"
 	for name, c := range map[string]struct {
@@ -74,7 +81,7 @@ func TestVisit(t *testing.T) {
 				port.Dialer = func(ctx context.Context, _, address string) (net.Conn, error) { return base.Dial(ctx, address) }
 			}
 			began := time.Now()
-			got := visitor{port, hangs}.visit(t.Context(), c.address)
+			got := visitor{port, greet}.visit(t.Context(), id.Node{}, c.address)
 			if took := time.Since(began); got.err == nil || got.ended != c.ended || got.timedOut != c.timedOut || took != c.takes {
 				t.Errorf("%s: got %+v after %v, want step %d after %v", name, got, took, c.ended, c.takes)
 			}

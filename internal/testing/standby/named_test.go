@@ -98,3 +98,16 @@ func TestNoPromotionWhileTheNameServerHangs(t *testing.T) {
 		s.expect(1, "m", "k", 1)
 	}, nameNode)
 }
+
+func TestNoPromotionWhileTheProgramsProxyIsDown(t *testing.T) {
+	twoSites(t, 1, func(_ *testing.T, s sites) {
+		s.put(s.open(0, "m"), "k", 1)
+		s.settle()
+		s.Stop(1)
+		s.Config(1).Dial = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return s.Net.Host(virtual.Host(1)).Dial(ctx, net.JoinHostPort(virtual.Host(1), "1080")) // it is refused
+		}
+		s.ok(s.Start(1))
+		s.refused(1, copycat.PromoteOptions{}, "n0", "may be running", "-other-site-stopped")
+	}, nameNode)
+}

@@ -10,6 +10,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"testing"
 	"time"
@@ -89,20 +90,49 @@ func TestNoPromotionBesideAPrimaryWithoutTLS(t *testing.T) {
 	})
 }
 
-func TestPromotionBesideAWebServerAtTheLostPrimarysAddress(t *testing.T) {
-	secured := ownAuthority(t)
+// The primary rejects the TLS of a key, and hangs up on clear text as an ingress without a backend does.
+func TestNoPromotionWithAKeyBesideAPrimaryWithCertificates(t *testing.T) {
 	twoSites(t, 1, func(t *testing.T, s sites) {
 		s.put(s.open(0, "m"), "k", 1)
 		s.settle()
-		s.Kill(0)
-		l := modelrig.Must(s.Net.Host(virtual.Host(0)).Listen(fmt.Sprint(":", s.Config(0).CopyCatPort)))(t)
-		server := &http.Server{ReadHeaderTimeout: time.Second}
-		defer func() { s.ok(server.Close()) }()
-		go func() { _ = server.Serve(l) }() // until Close
-		time.Sleep(time.Minute)
-		s.promote(1, copycat.PromoteOptions{})
-		s.expect(1, "m", "k", 1)
-	}, func(_ int, c *copycat.Config) { c.TLS = secured.Clone() })
+		s.Stop(0)
+		s.Config(0).TLS, s.Config(0).ClusterKey = ownAuthority(t), bytes.Repeat([]byte{2}, 32)
+		s.ok(s.Start(0))
+		s.refused(1, copycat.PromoteOptions{}, "n0", "may be running")
+	}, func(_ int, c *copycat.Config) { c.ClusterKey = bytes.Repeat([]byte{1}, 32) })
+}
+
+func TestPromotionBesideAStrangerAtTheLostPrimarysAddress(t *testing.T) {
+	t.Parallel()
+	secured, key := ownAuthority(t), bytes.Repeat([]byte{1}, 32)
+	for credentials, secure := range map[string]func(int, *copycat.Config){
+		"no credentials": func(int, *copycat.Config) {},
+		"a key":          func(_ int, c *copycat.Config) { c.ClusterKey = key },
+		"certificates":   func(_ int, c *copycat.Config) { c.TLS, c.ClusterKey = secured.Clone(), key },
+	} {
+		for stranger, serve := range map[string]func(net.Listener){
+			"a web server": func(l net.Listener) { _ = (&http.Server{ReadHeaderTimeout: time.Second}).Serve(l) }, // until Close
+			"an ingress without a backend": func(l net.Listener) {
+				for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+					_ = c.Close()
+				}
+			},
+		} {
+			t.Run(credentials+", "+stranger, func(t *testing.T) {
+				twoSites(t, 1, func(t *testing.T, s sites) {
+					s.put(s.open(0, "m"), "k", 1)
+					s.settle()
+					s.Kill(0)
+					l := modelrig.Must(s.Net.Host(virtual.Host(0)).Listen(fmt.Sprint(":", s.Config(0).CopyCatPort)))(t)
+					defer func() { s.ok(l.Close()) }()
+					go serve(l)
+					time.Sleep(time.Minute)
+					s.promote(1, copycat.PromoteOptions{})
+					s.expect(1, "m", "k", 1)
+				}, secure)
+			})
+		}
+	}
 }
 
 // Force would give up the stopped node's copies, so the operator must learn of that node too.
