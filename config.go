@@ -109,7 +109,8 @@ type Config struct {
 	// BootstrapExpect is the number of voting nodes that found a cluster together. Give all nodes the same number and
 	// the same PeersToContact, and leave both in place. On an empty data directory, the node joins as soon as a peer
 	// is in a cluster. It founds one only when every peer in PeersToContact has answered that it has none,
-	// exactly this many of them vote, and no member has called for some seconds. Until then it waits, without a time limit, and logs for whom.
+	// exactly this many of them vote, and no member has called for 20 s (40 s with the WAN profile, and a quarter of
+	// that if all peers are on loopback). Until then it waits, without a time limit, and logs for whom.
 	BootstrapExpect int
 	// JoinTimeout is how long NewCopyCat waits for a peer (and, before that, for
 	// Hostname to resolve), and a subscription for the creation of a structure. Default 30 s.

@@ -55,6 +55,30 @@ func TestWipedFoundersJoinTheMembersThatCall(t *testing.T) {
 	}
 }
 
+// The first three of five pods lose their power, and empty ones take their names at once. The old addresses are
+// silent, so the two members need many seconds to miss them.
+func TestQuickReplacementsJoinTheMembersThatCall(t *testing.T) {
+	long.Medium(t)
+	for _, profile := range []copycat.Profile{copycat.LAN, copycat.WAN} {
+		t.Run(profile.String(), func(t *testing.T) {
+			founders(t, 8, func(i int, cfg *copycat.Config) {
+				cfg.Hostname, cfg.BindAddress, cfg.SinglePort = fmt.Sprintf("pod%d.test", (i-1)%5), virtual.Host(i), true
+				cfg.PeersToContact, cfg.BootstrapExpect, cfg.Profile = []string{"pod0.test", "pod1.test", "pod2.test"}, 3, profile
+			}, func(t *testing.T, c *virtual.Cluster) {
+				expectAll(t, startApart(c, 0, time.Minute, 1, 2, 3), nil)
+				expectAll(t, startApart(c, 0, time.Minute, 4, 5), nil)
+				time.Sleep(90 * time.Second) // the cluster is idle
+				for lost := 1; lost <= 3; lost++ {
+					c.Isolate(lost)
+					c.Crash(lost)
+				}
+				expectAll(t, startApart(c, 0, 2*time.Minute, 6, 7, 8), nil)
+				oneCluster(t, c)
+			})
+		})
+	}
+}
+
 // A cluster has lost one node, and a node of a new cluster gets its address.
 func TestReusedAddressJoinsNoOtherCluster(t *testing.T) {
 	long.Medium(t)
@@ -67,7 +91,7 @@ func TestReusedAddressJoinsNoOtherCluster(t *testing.T) {
 		c.Wipe(3)
 		time.Sleep(15 * time.Second)
 		listPeers(c, []int{3, 4, 5}, 3, 4, 5)
-		expectAll(t, startApart(c, 10*time.Second, 10*time.Second, 3, 4, 5), nil)
+		expectAll(t, startApart(c, 10*time.Second, 25*time.Second, 3, 4, 5), nil)
 		if c.Node(3).Status().ClusterID == old {
 			t.Error("the node has joined the cluster that once had its address")
 		}
@@ -86,9 +110,9 @@ func TestFounderIsReplacedAtAnotherAddress(t *testing.T) {
 	long.Medium(t)
 	founders(t, 4, expecting(3), func(t *testing.T, c *virtual.Cluster) {
 		listPeers(c, []int{1, 2, 3}, 1, 2) // the third also waits for the fourth
-		expectAll(t, startApart(c, time.Second, 15*time.Second, 1, 2, 3), context.DeadlineExceeded)
+		expectAll(t, startApart(c, time.Second, 30*time.Second, 1, 2, 3), context.DeadlineExceeded)
 		listPeers(c, []int{2, 3, 4}, 2, 3, 4)
-		expectAll(t, startApart(c, 0, 20*time.Second, 2, 3, 4), nil)
+		expectAll(t, startApart(c, 0, 35*time.Second, 2, 3, 4), nil)
 		oneCluster(t, c)
 		survivesLoss(t, c, 2, 4)
 	})
@@ -97,7 +121,7 @@ func TestFounderIsReplacedAtAnotherAddress(t *testing.T) {
 // The founder is cut off at each moment of the founding, and is replaced. Later it returns with its disk.
 func TestFounderVanishesAtAnyMoment(t *testing.T) {
 	long.Only(t)
-	for at := 5 * time.Second; at <= 7*time.Second; at += 200 * time.Millisecond {
+	for at := 20 * time.Second; at <= 22*time.Second; at += 200 * time.Millisecond {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
 			founders(t, 4, expecting(3), func(t *testing.T, c *virtual.Cluster) {
 				listPeers(c, []int{1, 2, 3}, 1, 2, 3)

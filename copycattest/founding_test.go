@@ -139,7 +139,7 @@ func TestInterruptedFoundingMakesOneCluster(t *testing.T) {
 					go func() {
 						r, err := virtual.Rand(seed, fmt.Sprint(i)), context.DeadlineExceeded
 						for try := 0; try < 100 && errors.Is(err, context.DeadlineExceeded); try++ {
-							err = startApart(c, 0, virtual.Between(r, 5*time.Second, time.Duration(7+2*try)*time.Second), i)[0]
+							err = startApart(c, 0, virtual.Between(r, 20*time.Second, time.Duration(22+2*try)*time.Second), i)[0]
 						}
 						results <- err
 					}()

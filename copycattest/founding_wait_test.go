@@ -40,8 +40,8 @@ func TestLongWaitForAFounderIsAWarning(t *testing.T) {
 		expectAll(t, startApart(c, 0, time.Minute, 1, 2, 3), nil)
 		time.Sleep(2 * time.Minute)
 		c.Stop(1)
-		if strings.Contains(log.String(), "has not started yet") {
-			t.Errorf("a prompt start logs:\n%s", &log)
+		if strings.Count(log.String(), "has not started yet") != 1 || !strings.Contains(log.String(), "20s after its start") {
+			t.Errorf("a prompt start does not say once what it waits for:\n%s", &log)
 		}
 	})
 }

@@ -26,10 +26,25 @@ type objection struct {
 	call
 	member  id.Node // zero: nobody has called, and the node only listens
 	cluster id.Cluster
-	until   time.Time
+	since   time.Time
 }
 
-func (g *Gossip) listenAnew() { g.objection.Store(&objection{until: time.Now().Add(g.timing.listen)}) }
+func (g *Gossip) listenAnew() { g.objection.Store(&objection{since: time.Now()}) }
+
+// lasts returns how long the objection holds. A member that has called repeats that within two rejoin intervals.
+func (o *objection) lasts(t timing, onLoopback bool) time.Duration {
+	switch {
+	case !o.member.IsZero():
+		return 2*t.rejoin + t.listenLocally
+	case onLoopback:
+		return t.listenLocally
+	}
+	return t.listen
+}
+
+func (g *Gossip) holds(o *objection) bool {
+	return time.Since(o.since) < o.lasts(g.timing, g.onLoopback.Load())
+}
 
 // heard takes the hello of a node that has contacted this one.
 func (g *Gossip) heard(message []byte) {
@@ -43,13 +58,17 @@ func (g *Gossip) heard(message []byte) {
 	}
 	h, err := decodeHello(body)
 	last := g.objection.Load()
-	switch {
-	case err != nil || h.cluster.IsZero():
-	case !h.listed && h.missing > 0 && h.missing < expect: // another cluster once had a node at this address
-	case !h.listed && last.listed && time.Now().Before(last.until): // that call says more
-	default:
-		g.objection.Store(&objection{h.call, h.node, h.cluster, time.Now().Add(2 * g.timing.rejoin).Add(g.timing.listen)})
+	if err == nil && !h.cluster.IsZero() && h.call.objects(expect, last.listed && g.holds(last)) {
+		g.objection.Store(&objection{h.call, h.node, h.cluster, time.Now()})
 	}
+}
+
+// objects reports whether a member's call becomes the objection. isListed says that one holds from a member that
+// lists this node, which says more than any other call.
+func (c call) objects(expect int, isListed bool) bool {
+	// A cluster that misses too few nodes to explain the founders has merely had a node at this address.
+	isOtherCluster := c.missing > 0 && c.missing < expect
+	return c.listed || !isOtherCluster && !isListed
 }
 
 // answerCall reports whether a member has called that lists this node as a peer, and makes it a contact for Join.
@@ -57,7 +76,7 @@ func (g *Gossip) heard(message []byte) {
 func (g *Gossip) answerCall(ctx context.Context) (member bool) {
 	o := g.objection.Load()
 	address, err := netip.ParseAddrPort(o.from)
-	if !o.listed || err != nil || time.Now().After(o.until) {
+	if !o.listed || err != nil || !g.holds(o) {
 		return false
 	}
 	p, err := g.ask(ctx, address)
@@ -77,10 +96,10 @@ func (g *Gossip) answerCall(ctx context.Context) (member bool) {
 	return true
 }
 
-// String says what the node waits for.
-func (o *objection) String() string {
+// describe says what the node waits for.
+func (o *objection) describe(lasts time.Duration) string {
 	if o.member.IsZero() {
-		return "a few seconds, in case members of an earlier cluster call"
+		return fmt.Sprintf("%v after its start, in case members of an earlier cluster call", lasts)
 	}
 	who := fmt.Sprintf("node %s of cluster %s", o.member, o.cluster)
 	if address, err := netip.ParseAddrPort(o.from); err == nil {
@@ -102,7 +121,7 @@ func (g *Gossip) callLoop() {
 			continue
 		}
 		lost = slices.DeleteFunc(lost, func(place string) bool { return slices.Contains(given, place) })
-		ctx, cancel := context.WithTimeout(g.ctx, g.timing.listen*2/5)                      // two rounds fit into the founders' wait
+		ctx, cancel := context.WithTimeout(g.ctx, g.timing.listenLocally*2/5)               // two rounds fit into the founders' shortest wait
 		_, _ = g.contactAll(ctx, append(given, lost[:min(len(lost), perRejoin)]...), false) // contactLoop reports errors
 		cancel()
 	}

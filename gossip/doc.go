@@ -70,8 +70,8 @@
 // if every peer answers that it has none, and exactly the expected number of them vote. A majority would not do: three
 // wiped nodes of five would found a second cluster while the two members are down.
 //
-// A cluster may also live on in members that the peer list does not name. So each voter first listens for a few
-// seconds, and a member that misses several nodes calls them more often than that (calls.go). A call from a member that
+// A cluster may also live on in members that the peer list does not name. So each voter first listens, for longer
+// than members take to miss it, and a member that misses several nodes calls them often (calls.go). A call from a member that
 // lists the node as a peer leads to a join. A call to a merely remembered address only blocks the founding.
 // So does a NonVoting member that leads to no voting one (entrance.go): it may be all that is left of its cluster.
 //

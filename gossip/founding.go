@@ -69,7 +69,7 @@ func (g *Gossip) stance() stance {
 	}
 	f, p := g.config.Founding, g.promise()
 	s := stance{alone: f.Alone, nonVoting: g.config.NonVoting, expect: f.Expect, founder: p.founder, phase: phaseReady, charter: p.charter}
-	if time.Now().Before(g.objection.Load().until) {
+	if g.holds(g.objection.Load()) {
 		s.phase = phaseListening
 	}
 	return s
@@ -104,8 +104,8 @@ func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, err error) {
 		if err != nil {
 			return false, fmt.Errorf("make cluster ID: %w", err)
 		}
-		b := ballot{self: g.config.Node, promise: g.promise(), fresh: fresh, patient: time.Since(began) < 3*g.timing.listen}
-		g.poll(ctx, &b)
+		b := ballot{self: g.config.Node, promise: g.promise(), fresh: fresh, patient: time.Since(began) < g.timing.listen+2*g.timing.listenLocally}
+		g.onLoopback.Store(g.poll(ctx, &b))
 		b.stance = g.stance() // after the poll, during which a member may have called
 		if ctx.Err() != nil {
 			return false, context.Cause(ctx)
@@ -118,7 +118,8 @@ func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, err error) {
 			if g.answerCall(ctx) {
 				return false, nil
 			}
-			waiting = g.objection.Load().String()
+			o := g.objection.Load()
+			waiting = o.describe(o.lasts(g.timing, g.onLoopback.Load()))
 		}
 		switch {
 		case errors.Is(err, ErrConfig):

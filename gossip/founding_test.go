@@ -2,8 +2,10 @@ package gossip
 
 import (
 	"errors"
+	"net/netip"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestBallot(t *testing.T) {
@@ -16,6 +18,7 @@ func TestBallot(t *testing.T) {
 		}
 		return p
 	}
+	upgraded := func(p peer) peer { p.phase = phaseReady; return p }
 	type answers = map[string]peer
 	for name, tc := range map[string]struct {
 		ballot
@@ -51,6 +54,19 @@ func TestBallot(t *testing.T) {
 			ballot: ballot{self: c, promise: promise{founder: a, address: "a"}, answers: answers{"a": fresh(4, 0), "b": fresh(2, 1), "c": fresh(3, 1)}}, next: promise{founder: b, address: "b"}},
 		"nor does one that has chosen another": {
 			ballot: ballot{self: d, promise: promise{founder: b, address: "b"}, answers: answers{"a": fresh(1, 0), "b": fresh(2, 1), "d": fresh(4, 2)}}, next: promise{founder: a, address: "a"}},
+		"a listed voter counts once": {
+			ballot: ballot{self: b, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0)}}, waiting: "1 more"},
+		"this node does not vote": {
+			ballot: ballot{self: d, stance: stance{nonVoting: true}, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0)}}, waiting: "1 more"},
+		"a promise outlasts the upgrade of all": {
+			ballot: ballot{self: b, promise: promise{founder: a, address: "a"}, answers: answers{"a": upgraded(fresh(1, 1)), "c": upgraded(fresh(3, 1))}},
+			next:   promise{founder: a, address: "a"}, waiting: "a to found it"},
+		"a promise to itself does not bind": {
+			ballot: ballot{self: b, promise: promise{founder: b}, answers: answers{"a": fresh(1, 0), "c": fresh(3, 0)}}, next: promise{founder: a, address: "a"}},
+		"a peer still listens": {
+			ballot: ballot{self: a, answers: answers{"b": fresh(2, 0), "c": {node: c, stance: stance{expect: 3, phase: phaseListening}}}}, waiting: "c to rule out"},
+		"this node still listens": {
+			ballot: ballot{self: a, stance: stance{phase: phaseListening}, answers: answers{"b": fresh(2, 0), "c": fresh(3, 0)}}, waiting: listening},
 	} {
 		tc.expect = 3
 		next, waiting, err := tc.decide()
@@ -59,6 +75,93 @@ func TestBallot(t *testing.T) {
 		}
 		if stored := parsePromise(next.String()); stored != next {
 			t.Errorf("%s: %v is stored as %v", name, next, stored)
+		}
+	}
+}
+
+func TestWhomANodeWithoutExpectWaitsFor(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		peer           stance
+		patient, waits bool
+	}{
+		"a peer with Bootstrap":  {stance{alone: true}, false, true},
+		"a founder":              {stance{expect: 3}, true, true},
+		"a founder, for so long": {stance{expect: 3}, false, false},
+		"a node like itself":     {stance{}, true, false},
+	} {
+		b := ballot{patient: tc.patient, answers: map[string]peer{"a": {stance: tc.peer}}}
+		if _, waiting, err := b.decide(); (waiting != "") != tc.waits || errors.Is(err, ErrNoCluster) == tc.waits {
+			t.Errorf("%s: waiting for %q, error %v", name, waiting, err)
+		}
+	}
+}
+
+func TestMembersAmongAPeersReplies(t *testing.T) {
+	t.Parallel()
+	empty := reply{address: testAddress(1), peer: peer{node: testNode(1)}}
+	for name, tc := range map[string]struct {
+		second         reply
+		member         bool
+		silent, voters int
+	}{
+		"an empty node":      {reply{peer: peer{node: testNode(2)}}, false, 0, 2},
+		"a member":           {reply{peer: peer{node: testNode(2), cluster: testCluster(1)}}, true, 0, 1},
+		"a member, a client": {reply{err: errOnlyClient}, false, 1, 1},
+	} {
+		b := ballot{answers: map[string]peer{}}
+		tc.second.address = testAddress(2)
+		if b.add("name", []reply{empty, tc.second}); b.member != tc.member || len(b.silent) != tc.silent || len(b.answers) != tc.voters {
+			t.Errorf("%s: got %+v", name, b)
+		}
+	}
+}
+
+func TestWhichCallsObject(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		call
+		isListed, want bool
+	}{
+		"a listed peer":             {call{listed: true, missing: 1}, true, true},
+		"it misses all founders":    {call{missing: 3}, false, true},
+		"it does not say how many":  {call{}, false, true},
+		"it misses too few":         {call{missing: 2}, false, false},
+		"an earlier call says more": {call{missing: 3}, true, false},
+	} {
+		if got := tc.objects(3, tc.isListed); got != tc.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
+}
+
+func TestOnlyOneMachineListensBriefly(t *testing.T) {
+	t.Parallel()
+	const local, remote, alias, brief, long = "127.0.0.1:1", "192.0.2.1:1", "[100::1]:1", 5 * time.Second, 20 * time.Second
+	for name, tc := range map[string]struct {
+		self, bind, peers string
+		want              time.Duration
+	}{
+		"all on loopback":       {local, "", local + " 127.0.0.2:1 [::1]:2", brief},
+		"a name on loopback":    {alias, "", alias + " 127.0.0.2:1", brief},
+		"alone on loopback":     {local, "", "", brief},
+		"alone, under a name":   {alias, "127.0.0.1", alias, brief},
+		"alone in a network":    {remote, "0.0.0.0", remote, long},
+		"one peer is elsewhere": {local, "127.0.0.1", "127.0.0.2:1 " + remote, long},
+		"a failed lookup":       {local, "127.0.0.1", "127.0.0.2:1 ?", long},
+	} {
+		var replies []reply
+		for text := range strings.FieldsSeq(tc.peers) {
+			address, err := netip.ParseAddrPort(text)
+			replies = append(replies, reply{address: address, err: err})
+		}
+		if got := new(objection).lasts(LAN.timing(), areOnLoopback(replies, netip.MustParseAddrPort(tc.self), tc.bind)); got != tc.want {
+			t.Errorf("%s: it listens for %v, want %v", name, got, tc.want)
+		}
+	}
+	for _, p := range []Profile{LAN, WAN, Local} {
+		if got := (&objection{member: testNode(1)}).lasts(p.timing(), true); got < 2*p.timing().rejoin || got < p.timing().listen {
+			t.Errorf("%v: a call holds for only %v", p, got)
 		}
 	}
 }

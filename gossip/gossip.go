@@ -44,8 +44,9 @@ type Gossip struct {
 
 	rekeying sync.Mutex // orders changes of keys
 
-	promised  atomic.Pointer[promise]   // nil: that of the configuration
-	objection atomic.Pointer[objection] // the latest; never nil
+	promised   atomic.Pointer[promise]   // nil: that of the configuration
+	objection  atomic.Pointer[objection] // the latest; never nil
+	onLoopback atomic.Bool               // the last poll has found all peers there
 
 	saying     sync.Mutex             // orders changes of says, and is held over nothing else
 	advertised atomic.Pointer[[]byte] // the metadata that memberlist has taken for this node

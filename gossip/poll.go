@@ -21,7 +21,7 @@ type reply struct {
 }
 
 // poll asks every address of every configured peer. It stops at the first member of a cluster.
-func (g *Gossip) poll(ctx context.Context, b *ballot) {
+func (g *Gossip) poll(ctx context.Context, b *ballot) (onLoopback bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	replies := make([][]reply, len(g.config.Peers))
@@ -59,6 +59,17 @@ func (g *Gossip) poll(ctx context.Context, b *ballot) {
 		b.add(name, replies[i])
 	}
 	slices.Sort(b.silent)
+	return areOnLoopback(slices.Concat(replies...), g.address(), g.config.BindAddress)
+}
+
+// areOnLoopback reports whether all peers are at loopback addresses. A node without other peers must be there itself.
+func areOnLoopback(replies []reply, self netip.AddrPort, bind string) bool {
+	others := slices.DeleteFunc(replies, func(r reply) bool { return r.address == self })
+	if len(others) == 0 {
+		bound, _ := netip.ParseAddr(bind) // a named node gossips under an alias
+		return self.Addr().IsLoopback() || bound.IsLoopback()
+	}
+	return !slices.ContainsFunc(others, func(r reply) bool { return !r.address.Addr().IsLoopback() })
 }
 
 // ask finds out who is at an address, which may be this node's own.

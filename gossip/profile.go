@@ -18,7 +18,11 @@ type timing struct {
 	contact           time.Duration // to reach one peer and ask it for its cluster: some of it fit into a JoinTimeout
 	rejoin            time.Duration // between attempts to reach lost peers, ± a quarter
 	pause             time.Duration // between rounds of Join over all peers, ± a quarter
-	listen            time.Duration // for calls of members, before a node founds a cluster: five pauses at least
+	// listen is how long a node waits for calls of members before it founds a cluster. It outlasts the time that
+	// idle members take to miss a node that was replaced at once.
+	listen time.Duration
+	// listenLocally replaces listen on one machine, where the port of a dead process refuses at once: five pauses at least.
+	listenLocally time.Duration
 	// keep is how long dead nodes are listed and lists of dead nodes and of
 	// older incarnations are kept.
 	keep time.Duration
@@ -37,20 +41,20 @@ func (p Profile) timing() timing {
 	case WAN:
 		return timing{
 			tick: time.Second, retry: 10 * time.Second, settle: 2 * time.Second, remind: time.Second, remindFor: 2 * time.Minute, contact: 10 * time.Second, rejoin: 30 * time.Second, pause: 2 * time.Second,
-			keep: 30 * time.Minute, forget: 7 * 24 * time.Hour, leave: 10 * time.Second, reclaim: 2 * time.Second, listen: 10 * time.Second,
-			receipt: 6 * time.Second,
+			keep: 30 * time.Minute, forget: 7 * 24 * time.Hour, leave: 10 * time.Second, reclaim: 2 * time.Second,
+			listen: 40 * time.Second, listenLocally: 10 * time.Second, receipt: 6 * time.Second,
 		}
 	case Local:
 		return timing{
 			tick: 50 * time.Millisecond, retry: 500 * time.Millisecond, settle: 100 * time.Millisecond, remind: 200 * time.Millisecond, remindFor: 4 * time.Second, contact: 2 * time.Second, rejoin: 500 * time.Millisecond,
-			pause: 100 * time.Millisecond, keep: time.Minute, forget: time.Hour, leave: 2 * time.Second, reclaim: 100 * time.Millisecond, listen: 1500 * time.Millisecond,
-			receipt: time.Second,
+			pause: 100 * time.Millisecond, keep: time.Minute, forget: time.Hour, leave: 2 * time.Second, reclaim: 100 * time.Millisecond,
+			listen: 1500 * time.Millisecond, listenLocally: 1500 * time.Millisecond, receipt: time.Second,
 		}
 	}
 	return timing{
 		tick: 200 * time.Millisecond, retry: 2 * time.Second, settle: 600 * time.Millisecond, remind: time.Second, remindFor: time.Minute, contact: 5 * time.Second, rejoin: 15 * time.Second, pause: time.Second,
-		keep: 10 * time.Minute, forget: 7 * 24 * time.Hour, leave: 5 * time.Second, reclaim: time.Second, listen: 5 * time.Second,
-		receipt: 2 * time.Second,
+		keep: 10 * time.Minute, forget: 7 * 24 * time.Hour, leave: 5 * time.Second, reclaim: time.Second,
+		listen: 20 * time.Second, listenLocally: 5 * time.Second, receipt: 2 * time.Second,
 	}
 }
 

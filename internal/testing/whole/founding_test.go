@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
@@ -26,10 +27,14 @@ func (p *plan) foundAmidFaults(ctx context.Context, c *virtual.Cluster) error {
 			c.Net.SetLatency(virtual.Host(i), virtual.Host(other), p.latency(i, other))
 		}
 	}
+	calm := 15 * second // the faults begin shortly before the nodes have listened for members
+	if c.Config(0).Profile == copycat.WAN {
+		calm = 35 * second
+	}
 	var starts errgroup.Group
 	isolated, from, lasts := r.IntN(c.Len()), virtual.Between(r, 0, 6*second), virtual.Between(r, 100*ms, 8*second)
 	starts.Go(func() error {
-		virtual.Sleep(ctx, from)
+		virtual.Sleep(ctx, calm+from)
 		defer c.Isolate(isolated)()
 		virtual.Sleep(ctx, lasts)
 		return nil
@@ -40,7 +45,7 @@ func (p *plan) foundAmidFaults(ctx context.Context, c *virtual.Cluster) error {
 		starts.Go(func() error {
 			virtual.Sleep(ctx, late)
 			if i == impatient {
-				first, giveUp := context.WithTimeout(ctx, patience)
+				first, giveUp := context.WithTimeout(ctx, calm+patience)
 				defer giveUp()
 				if err := c.StartContext(first, i); err == nil || first.Err() == nil {
 					return err
