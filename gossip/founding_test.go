@@ -59,8 +59,8 @@ func TestBallot(t *testing.T) {
 		"this node does not vote": {
 			ballot: ballot{self: d, stance: stance{nonVoting: true}, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0)}}, waiting: "1 more"},
 		"a promise outlasts the upgrade of all": {
-			ballot: ballot{self: b, promise: promise{founder: a, address: "a"}, answers: answers{"a": upgraded(fresh(1, 1)), "c": upgraded(fresh(3, 1))}},
-			next:   promise{founder: a, address: "a"}, waiting: "a to found it"},
+			ballot: ballot{self: c, promise: promise{founder: b, address: "b"}, answers: answers{"a": upgraded(fresh(1, 0)), "b": upgraded(fresh(2, 2))}},
+			next:   promise{founder: b, address: "b"}, waiting: "may have founded"},
 		"a promise to itself does not bind": {
 			ballot: ballot{self: b, promise: promise{founder: b}, answers: answers{"a": fresh(1, 0), "c": fresh(3, 0)}}, next: promise{founder: a, address: "a"}},
 		"a peer still listens": {
