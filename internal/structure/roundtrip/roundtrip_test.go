@@ -212,6 +212,7 @@ func TestIsBlank(t *testing.T) {
 		Parts *box[map[string]int]
 		Limit *int
 		Next  *state
+		Pair  [2]map[string]int
 		cache []int `json:"-"`
 	}
 	cycle := new(state)
@@ -225,6 +226,8 @@ func TestIsBlank(t *testing.T) {
 		{state{Names: []string{""}}, false},
 		{state{Parts: &box[map[string]int]{map[string]int{"a": 0}}}, false},
 		{state{Limit: new(0)}, false},
+		{state{Pair: [2]map[string]int{{}, {}}}, true},
+		{state{Pair: [2]map[string]int{{}, {"a": 0}}}, false},
 		{*cycle, false},
 	} {
 		if IsBlank(c.value) != c.blank {

@@ -72,6 +72,13 @@ func isBlank(v reflect.Value, outer []reflect.Type) bool {
 		return !slices.ContainsFunc(describe(target.Type()).fields, func(f reflect.StructField) bool {
 			return !isBlank(target.FieldByIndex(f.Index), append(outer, target.Type()))
 		})
+	case v.Kind() == reflect.Array:
+		for _, element := range v.Seq2() {
+			if !isBlank(element, outer) {
+				return false
+			}
+		}
+		return true
 	case v.Kind() == reflect.Map || v.Kind() == reflect.Slice:
 		return v.Len() == 0
 	}
