@@ -51,8 +51,8 @@ type typedResult[R any] struct {
 	err   error
 }
 
-// typedHeader begins each snapshot but an imported one. It tells a state that encodes to no bytes from no state at all.
-const typedHeader = "typed/1\n"
+// typedHeader begins each snapshot but an imported one.
+const typedHeader = ability.TypedHeader
 
 // initialMark follows the JSON of an initial state that JSON would alter. It is white space, which builds
 // without this check ignore.
@@ -156,10 +156,15 @@ func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
 	var state S
 	var initial bool
 	encoded, isTyped := bytes.CutPrefix(data, []byte(typedHeader))
+	snapshot, isSnapshot := from.(ability.SnapshotReader)
 	if len(data) > 0 {
+		if !isTyped && isSnapshot && snapshot.Commits() > 0 { // an import replaces no changes
+			return fmt.Errorf("%w: the snapshot was not written by a TypedMachine", ErrCodec)
+		}
 		state, initial, err = m.decodeState(encoded)
 	}
-	fromStub := err == nil && !isTyped && m.json != nil && roundtrip.IsBlank(state) // such as {} or null
+	isForeignBase := !isTyped && !isSnapshot
+	fromStub := err == nil && isForeignBase && m.json != nil && roundtrip.IsBlank(state) // such as {} or null
 	if len(data) == 0 || fromStub {
 		if state, initial = m.spec.Initial(), true; !roundtrip.IsBlank(state) {
 			err = errNoInitialState

@@ -175,12 +175,21 @@ func TestDeployImportsAState(t *testing.T) {
 	})
 }
 
+func TestDeployImportsABlankState(t *testing.T) {
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		createBank(t, c, got(copycat.DefaultCodec[limitedBank]().Encode(limitedBank{map[string]int{}, map[string]int{}}))(t))
+		rig.Equal(t, len(stateOf(t, deploy(t, c, limited(map[string]int{"payment": 5}))).Limits), 0)
+	})
+}
+
 func TestDeployRefusesTheScalarsOfInitialAfterAStub(t *testing.T) {
 	type quota struct{ Limit int }
 	machine := withTypes[quota, int]()
 	machine.Initial = func() quota { return quota{1000} }
 	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
-		createBank(t, c, []byte("{}"))
+		stub := func() ([]byte, error) { return []byte("{}"), nil }
+		got(copycat.SubscribeToDataStructureWith(t.Context(), c.Node(0), copycat.NamedID("bank"), stub))(t)
+		time.Sleep(2 * time.Second)
 		sub := deploy(t, c, machine)
 		expectNamed(t, rig.Err(sub.Propose(within(t, 10*time.Second), 1)), copycat.ErrCodec, "leave that data out of Initial")
 	})

@@ -134,8 +134,15 @@ type ChannelHandle interface {
 // since its last Restore began, without any values. It returns nil if there was none.
 type Dropper interface{ Dropped() error }
 
+// TypedHeader begins the snapshots of a TypedMachine, which is the only Dropper. It tells them from those of other
+// subscribers, and a state that encodes to no bytes from no state at all.
+const TypedHeader = "typed/1\n"
+
 // SizedReader is the reader that the engine passes to Restore. Size returns the length of the whole snapshot.
 type SizedReader interface{ Size() int64 }
+
+// SnapshotReader is that reader unless it holds a base. Commits returns the number of changes that the snapshot replaces.
+type SnapshotReader interface{ Commits() uint64 }
 
 // View is a copycat.CopyCat, here Node, that adds a keyring or rules for subscribing to a node.
 type View[Node any] interface {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"sync"
 
+	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/fault"
 )
 
@@ -17,8 +18,8 @@ import (
 var (
 	errUnchanged = fmt.Errorf("%w: it is empty, or the same as before any change was delivered; if the state can really be like that, "+
 		"wrap the provider in copycat.AllowEmpty, or give the state machine a StateSize method", fault.ErrPartialSnapshot)
-	errOtherKind = fmt.Errorf("%w: the structure is a ready-made one or holds a hashiraft FSM, and the subscriber is of another kind; "+
-		"run a program that opens it with its own package", fault.ErrPartialSnapshot)
+	errOtherKind = fmt.Errorf("%w: the structure is a ready-made one, a TypedMachine or a hashiraft FSM, and the subscriber is of another kind; "+
+		"run a program that opens it as its own kind", fault.ErrPartialSnapshot)
 )
 
 // stateKind says whose format a snapshot has. Its value is the prefix of such a snapshot.
@@ -27,17 +28,20 @@ type stateKind string
 const (
 	programsOwn stateKind = ""
 	hashiraft   stateKind = "\x89CCFSM\n"
+	typed       stateKind = ability.TypedHeader
 	readyMade   stateKind = "\xC5\x7C" // followed by a kind and a version
 
-	kindBytes = len(hashiraft)
+	kindBytes = max(len(hashiraft), len(typed))
 	// A ready-made kind and its version are small numbers. That makes a program's own bytes less likely to look like them.
 	maxReadyMadeKind, maxReadyMadeVersion = 31, 7
 )
 
 // kindOf judges the first kindBytes of a snapshot.
 func kindOf(head []byte) stateKind {
-	if bytes.HasPrefix(head, []byte(hashiraft)) {
-		return hashiraft
+	for _, kind := range []stateKind{hashiraft, typed} {
+		if bytes.HasPrefix(head, []byte(kind)) {
+			return kind
+		}
 	}
 	rest, found := bytes.CutPrefix(head, []byte(readyMade))
 	if !found || len(rest) < 2 {

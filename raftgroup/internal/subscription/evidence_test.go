@@ -12,6 +12,7 @@ import (
 const (
 	mapSnapshot = "\xC5\x7C\x01\x01\x00"
 	fsmSnapshot = "\x89CCFSM\n\x01"
+	typedState  = "typed/1\n{}"
 )
 
 // result is what a provider returns after so many commits, and why that is refused.
@@ -37,6 +38,7 @@ func TestVerdictOnAProvidersResults(t *testing.T) {
 		"AllowEmpty":               {initial: "{}", allowEmpty: true, results: []result{{"{}", 1, nil}, {"", 2, nil}}},
 		"follows a ready-made map": {initial: "0", stored: mapSnapshot, results: []result{{"7", 7, errOtherKind}, {mapSnapshot, 8, errOtherKind}}},
 		"follows an FSM":           {stored: fsmSnapshot, allowEmpty: true, results: []result{{"", 1, errOtherKind}}},
+		"follows a TypedMachine":   {initial: "0", stored: typedState, results: []result{{"7", 7, errOtherKind}}},
 		"is an FSM":                {initial: fsmSnapshot, stored: fsmSnapshot + "a", results: []result{{fsmSnapshot + "b", 1, nil}}},
 		"an FSM on a map":          {initial: fsmSnapshot, stored: mapSnapshot, results: []result{{fsmSnapshot + "b", 1, errOtherKind}}},
 	} {

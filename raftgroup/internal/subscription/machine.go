@@ -378,7 +378,7 @@ func (m *machine) load(r *rendezvous, delivered uint64) error {
 	if err != nil {
 		return failLoad(g, at, err)
 	}
-	from := &watchedReader{from: plain, size: size}
+	from := &watchedReader{from: plain, size: size, commits: at.State.Commits}
 	m.reach(at.State)
 	err = m.replaceState(from)
 	if err == nil && from.err == nil {
@@ -420,12 +420,18 @@ func (m *machine) replaceState(from io.Reader) error {
 // watchedReader keeps the error of what it reads from, which the user's code may
 // wrap, or hide.
 type watchedReader struct {
-	from io.Reader
-	size int64
-	err  error
+	from    io.Reader
+	size    int64
+	commits uint64
+	err     error
 }
 
 var _, _ ability.SizedReader = (*watchedReader)(nil), (*bytes.Reader)(nil)
+
+var _ ability.SnapshotReader = (*watchedReader)(nil)
+
+// Commits implements ability.SnapshotReader.
+func (r *watchedReader) Commits() uint64 { return r.commits }
 
 // Size implements ability.SizedReader.
 func (r *watchedReader) Size() int64 { return r.size }

@@ -91,6 +91,9 @@ func (s *Subscription) addMachine() {
 	if l.evidence.checksKind || m.sizer != nil || m.dropper != nil { // a Dropper declines while its copy is incomplete
 		l.evidence.keepsState = true
 	}
+	if m.dropper != nil {
+		l.evidence.ownKind = typed
+	}
 	if m.proxy {
 		s.obstacles.failedMake.Store(NeverMakes)
 		s.delivery.providerAsked.Store(true) // it holds no state that a snapshot would have to replace
