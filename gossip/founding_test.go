@@ -61,6 +61,9 @@ func TestBallot(t *testing.T) {
 		"a promise outlasts the upgrade of all": {
 			ballot: ballot{self: c, promise: promise{founder: b, address: "b"}, answers: answers{"a": upgraded(fresh(1, 0)), "b": upgraded(fresh(2, 2))}},
 			next:   promise{founder: b, address: "b"}, waiting: "may have founded"},
+		"the promised founder is awaited": {
+			ballot: ballot{self: b, promise: promise{founder: a, address: "a"}, answers: answers{"a": fresh(1, 1), "c": fresh(3, 1)}},
+			next:   promise{founder: a, address: "a"}, waiting: "a to found it"},
 		"a promise to itself does not bind": {
 			ballot: ballot{self: b, promise: promise{founder: b}, answers: answers{"a": fresh(1, 0), "c": fresh(3, 0)}}, next: promise{founder: a, address: "a"}},
 		"a peer still listens": {

@@ -14,11 +14,11 @@ import (
 
 // summary prints the first byte of each ID.
 func (r rollCall) summary() string {
-	first := func(nodes []gossip.Node) (bytes []byte) {
+	first := func(nodes []gossip.Node) (numbers []int) {
 		for _, o := range nodes {
-			bytes = append(bytes, o.ID[0])
+			numbers = append(numbers, int(o.ID[0]))
 		}
-		return bytes
+		return numbers
 	}
 	text := fmt.Sprint("here ", first(r.nodes), " answering ", first(r.answering), " silent ", len(r.silent), " sites ", r.otherSites, " down")
 	for _, node := range r.down {

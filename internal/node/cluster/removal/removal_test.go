@@ -162,3 +162,28 @@ func TestRemovalDoesNotOutwaitAWaitingSite(t *testing.T) {
 		t.Errorf("the removal returns %v", err)
 	}
 }
+
+func TestRemovalInAWaitingSiteFailsOnlyWithoutALeader(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		waits      bool
+		leaderless int
+		want       error
+		says       string
+	}{
+		"it waits":           {true, 1, fault.ErrNoQuorum, "copycat resume"},
+		"its groups are led": {true, 0, context.DeadlineExceeded, "still list"},
+		"it does not wait":   {false, 1, context.DeadlineExceeded, "have no leader"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			err := Await(ctx, func() (nodestatus.Removal, error) {
+				return sumRemoval("gone", []removalAnswer{{Known: true, Listed: 1, Leaderless: c.leaderless, Waits: c.waits}, {}})
+			})
+			if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
+				t.Errorf("%s: got %v", name, err)
+			}
+		})
+	}
+}
