@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/internal/sys/oneport"
+	"github.com/copycat-replication/copycat/internal/sys/vnet"
 )
 
 const (
@@ -174,7 +175,9 @@ func probeAll(ctx context.Context, addresses []string, tried map[string]bool, as
 }
 
 func dial(ctx context.Context, address string) (net.Conn, error) {
-	return (&net.Dialer{Timeout: dialTime}).DialContext(ctx, "tcp", address)
+	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	defer cancel()
+	return vnet.OS{}.Dial(ctx, address)
 }
 
 // ask probes a gossip address.

@@ -1,4 +1,4 @@
-// Package vnet has the operating system's network for gossip, and the control of TCP's segment size.
+// Package vnet has the operating system's network for gossip, the dialing of names, and the control of TCP's segment size.
 package vnet
 
 import (
@@ -14,7 +14,7 @@ func (OS) Listen(address string) (net.Listener, error) { return net.Listen("tcp"
 
 // Dial implements gossip.Network.
 func (OS) Dial(ctx context.Context, address string) (net.Conn, error) {
-	return (&net.Dialer{ControlContext: ControlDial}).DialContext(ctx, "tcp", address)
+	return DialTCP(ctx, &net.Dialer{ControlContext: ControlDial}, address)
 }
 
 const receiveBuffer = 2 << 20
