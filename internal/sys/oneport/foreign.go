@@ -3,34 +3,71 @@ package oneport
 import (
 	"crypto/tls"
 	"net"
+	"sync/atomic"
+	"time"
 )
 
-// Adopt makes a program's connection safe to use: the result can be a map key and has addresses. If c is
-// a TLS connection, the result is not mistaken for the node's own TLS.
+// closePatience is how long Close waits for a program's connection, which may block until its peer has taken all data.
+const closePatience = 10 * time.Millisecond
+
+// Adopt makes a program's connection safe to use. The result can be a map key, has addresses, and may be closed
+// repeatedly. Neither its RemoteAddr nor its Close waits for the peer. If c is a TLS connection, the result is not
+// mistaken for the node's own TLS.
 func Adopt(c net.Conn) net.Conn {
 	if _, isSocket := c.(*net.TCPConn); isSocket {
 		return c
 	}
-	return &foreign{c}
+	return &foreign{Conn: c}
 }
 
-type foreign struct{ net.Conn }
+type foreign struct {
+	net.Conn
+	remote atomic.Pointer[net.Addr] // nil until the first Read has returned
+	closed atomic.Bool
+}
 
 // NetConn leads to the socket, if there is one.
 func (c *foreign) NetConn() net.Conn { return c.Conn }
 
+// Read also learns the remote address. A wrapper for the PROXY protocol waits in RemoteAddr for its header, which
+// is over once a Read has returned.
+func (c *foreign) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.remote.Load() == nil {
+		c.remote.Store(new(orUnknown(c.Conn.RemoteAddr())))
+	}
+	return n, err
+}
+
 // LocalAddr is never nil.
 func (c *foreign) LocalAddr() net.Addr { return orUnknown(c.Conn.LocalAddr()) }
 
-// RemoteAddr is never nil.
-func (c *foreign) RemoteAddr() net.Addr { return orUnknown(c.Conn.RemoteAddr()) }
-
-// Close does not wait for the peer to take TLS's closing alert.
-func (c *foreign) Close() error {
-	if secured, ok := c.Conn.(*tls.Conn); ok {
-		return secured.NetConn().Close()
+// RemoteAddr is "unknown" before the first Read.
+func (c *foreign) RemoteAddr() net.Addr {
+	if known := c.remote.Load(); known != nil {
+		return *known
 	}
-	return c.Conn.Close()
+	return unknownAddress{}
+}
+
+// Close sends no closing alert of TLS. A Close of the program's that outlasts closePatience ends in the background.
+func (c *foreign) Close() error {
+	if c.closed.Swap(true) {
+		return nil
+	}
+	under, done := c.Conn, make(chan struct{})
+	if secured, ok := under.(*tls.Conn); ok {
+		under = secured.NetConn()
+	}
+	go func() {
+		defer close(done)
+		_ = under.Close() // the connection is given up either way
+	}()
+	select {
+	case <-done:
+	case <-time.After(closePatience):
+	}
+	return nil
 }
 
 func orUnknown(a net.Addr) net.Addr {

@@ -13,8 +13,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
+	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -75,7 +78,36 @@ func (p *Port) Dial(ctx context.Context, address string) (net.Conn, error) {
 	case c == nil:
 		return nil, errors.New("the program's Dial returned neither a connection nor an error")
 	}
-	return Adopt(c), nil
+	c = Adopt(c)
+	if err := c.SetDeadline(time.Time{}); err != nil { // the dialer may have left that of its own handshake
+		_ = c.Close()
+		return nil, fmt.Errorf("clearing the deadline of a connection from the program's Dial: %w", err)
+	}
+	return c, nil
+}
+
+// ownLookup bounds the lookup of IsAbout.
+const ownLookup = 1500 * time.Millisecond
+
+// IsAbout reports whether an error of Dial is about the address that was dialed. That of the program's dialer is so only
+// if it comes from a direct connection to the address, because a proxy that is down refuses connections too.
+func (p *Port) IsAbout(ctx context.Context, address string, err error) bool {
+	if p.Dialer == nil {
+		return true
+	}
+	op, ok := errors.AsType[*net.OpError](err)
+	if !ok || op.Op != "dial" {
+		return false
+	}
+	dialed, _ := op.Addr.(*net.TCPAddr)
+	host, port, _ := net.SplitHostPort(address) // a malformed address has no port that could match
+	if dialed == nil || strconv.Itoa(dialed.Port) != port {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, ownLookup)
+	defer cancel()
+	found, _ := p.LookUp(ctx, host) // without an address, the error stays a doubt
+	return slices.ContainsFunc(found, func(ip netip.Addr) bool { return dialed.IP.Equal(ip.AsSlice()) })
 }
 
 // Resolver is a Network with its own name service, as in a simulation.
@@ -136,10 +168,14 @@ func (p *Port) LastAddress(name string) (string, bool) {
 // Recall sets the LastAddress of a name to that of an earlier run.
 func (p *Port) Recall(name, address string) { p.setLast(name, lastAddress{address: address}) }
 
+// Forget drops the LastAddress of a name, because somebody else answers there.
+func (p *Port) Forget(name string) { p.setLast(name, lastAddress{}) }
+
 func (p *Port) last(name string) (lastAddress, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.known.Get(name)
+	last, _ := p.known.Get(name)
+	return last, last.address != ""
 }
 
 func (p *Port) setLast(name string, last lastAddress) {
