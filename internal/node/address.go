@@ -26,23 +26,25 @@ const (
 	peerLookup = 5 * time.Second
 )
 
-// findAddress returns the IP address that Hostname stands for, where others can reach it. It returns "" for a name
-// that the node does not need to resolve, because the program supplies the network.
+// findAddress returns the IP address that Hostname stands for, where others can reach it. A node that is dialed by
+// name and knows where to listen does not depend on that address, so it may be "" then, or one of loopback.
 func (n *Node) findAddress() (string, error) {
 	c := n.config
-	switch needsNoBind := c.Listener != nil || c.BindAddress != ""; {
+	needsNoBind := c.Listener != nil || c.BindAddress != ""
+	dialedByName := c.SinglePort && isName(c.Hostname) && c.Hostname != "localhost"
+	switch {
 	case c.Dial != nil && !isName(c.Hostname):
 		return c.Hostname, nil
 	case c.Dial != nil && needsNoBind:
 		return "", nil
-	case c.Listener != nil && isName(c.Hostname):
+	case dialedByName && needsNoBind:
 		ctx, cancel := context.WithTimeout(n.ctx, peerLookup)
 		defer cancel()
 		found, err := n.env.Lookup(ctx, c.Hostname) // only for claimID
 		if err != nil {
 			return "", nil
 		}
-		return found[0], nil
+		return n.preferredAddress(found), nil
 	}
 	own, err := n.ownAddress()
 	if err != nil {
@@ -51,19 +53,23 @@ func (n *Node) findAddress() (string, error) {
 	return own, n.checkReach(own)
 }
 
-// ownAddress is the IP address that Hostname stands for: an IPv4 address, if there is one,
+// preferredAddress chooses among the addresses of Hostname: an IPv4 address, if there is one,
 // unless BindAddress is of the other kind. Which kind comes first depends on the machine,
 // and nodes that listen on different kinds do not reach each other.
-func (n *Node) ownAddress() (string, error) {
+func (n *Node) preferredAddress(found []string) string {
 	is4 := func(a string) bool { return net.ParseIP(a).To4() != nil }
 	want4 := n.config.BindAddress == "" || is4(n.config.BindAddress)
+	return found[max(slices.IndexFunc(found, func(a string) bool { return is4(a) == want4 }), 0)]
+}
+
+// ownAddress waits until Hostname resolves, and returns its IP address.
+func (n *Node) ownAddress() (string, error) {
 	ctx, cancel := context.WithTimeout(n.ctx, n.config.JoinTimeout)
 	defer cancel()
 	for {
 		found, err := n.env.Lookup(ctx, n.config.Hostname) // an address is its own result
 		if err == nil {
-			i := slices.IndexFunc(found, func(a string) bool { return is4(a) == want4 })
-			return found[max(i, 0)], nil
+			return n.preferredAddress(found), nil
 		}
 		n.log.Warn("Hostname does not resolve", "error", err)
 		select {

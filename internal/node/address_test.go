@@ -105,3 +105,27 @@ func TestHostnameOfThisMachineAlone(t *testing.T) {
 		}
 	}
 }
+
+// A node with a single port advertises only its name, so what that means on its own machine does not matter.
+func TestNamedNodeNeedsNoAddressOfItsOwn(t *testing.T) {
+	t.Parallel()
+	hosts := map[string]string{"db1": "127.0.1.1", "db2": "198.51.100.2", "localhost": "127.0.0.1"}
+	for _, c := range []struct {
+		host, bind string
+		fine       bool
+	}{
+		{"db1", "0.0.0.0", true}, {"unresolved", "0.0.0.0", true}, {"db1", "", false}, {"localhost", "0.0.0.0", false},
+	} {
+		cfg := (&nodeconfig.Config{Hostname: c.host, BindAddress: c.bind, SinglePort: true, PeersToContact: []string{"db2:1"}}).WithDefaults()
+		n := &Node{config: cfg, log: slog.New(slog.DiscardHandler), ctx: t.Context()}
+		n.env.Lookup = func(_ context.Context, host string) ([]string, error) {
+			if hosts[host] == "" {
+				return nil, errors.New("no such host")
+			}
+			return []string{hosts[host]}, nil
+		}
+		if _, err := n.findAddress(); (err == nil) != c.fine {
+			t.Errorf("%s, bound to %q: %v", c.host, c.bind, err)
+		}
+	}
+}
