@@ -82,9 +82,6 @@ func (g *Gossip) promise() promise {
 	return parsePromise(g.config.Founding.Promise)
 }
 
-// remindWaiting is how often a node repeats in its log what it waits for.
-const remindWaiting = 30 * time.Second
-
 // AwaitFounding waits until a peer is a member of a cluster, which the caller then joins, or until this node is to
 // found one, which it reports. Without Founding.Expect it waits only while a peer announces Founding.Alone, or for as
 // long as peers with Founding.Expect need, and returns ErrNoCluster otherwise. More voting nodes than expected are ErrConfig.
@@ -98,7 +95,6 @@ func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, err error) {
 	defer cancel()
 	defer context.AfterFunc(g.ctx, cancel)()
 	var logged string
-	var loggedAt time.Time
 	for began := time.Now(); ; {
 		fresh, err := id.NewCluster(time.Now(), rand.Reader)
 		if err != nil {
@@ -135,9 +131,9 @@ func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, err error) {
 			continue
 		case waiting == "":
 			return true, nil
-		case waiting != logged || time.Since(loggedAt) > remindWaiting:
+		case waiting != logged:
 			g.log.Info("waiting for a cluster", "expected_voters", b.expect, "waiting_for", waiting)
-			logged, loggedAt = waiting, time.Now()
+			logged = waiting
 		}
 		if tell := g.config.Founding.Waiting; tell != nil {
 			tell(g.routes.show(waiting))

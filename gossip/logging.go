@@ -112,10 +112,12 @@ func memberlistLevel(name string) slog.Level {
 }
 
 // expected lists the warnings that belong to normal life with our use: nodes
-// that we refuse (and log, once each) ourselves, and a restarted node meeting
-// its former life. Nothing depends on the texts but the level of a log line.
+// that we refuse (and log, once each) ourselves, a restarted node meeting
+// its former life, and a connection that sends nothing. Nothing depends on the texts but the level of a log line.
 func expected(text string) bool {
-	for _, prefix := range []string{"ignoring alive message for", "Failed push/pull merge:", "Refuting an alive message for"} {
+	for _, prefix := range []string{
+		"ignoring alive message for", "Failed push/pull merge:", "Refuting an alive message for", `discarding stream with unacceptable label ""`,
+	} {
 		if strings.HasPrefix(text, prefix) {
 			return true
 		}

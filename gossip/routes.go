@@ -160,6 +160,14 @@ func (r *routes) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return oneport.Route(ctx, c, way.host)
 }
 
+// forgetLastAddress stops dialing a named node at its last IP address, which somebody else has now. Only its name can
+// lead to it again.
+func (r *routes) forgetLastAddress(alias netip.AddrPort) {
+	if way, named := r.find(alias.Addr()); named {
+		r.Forget(joinHostPort(way.host, alias.Port()))
+	}
+}
+
 func joinHostPort(host string, port uint16) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }

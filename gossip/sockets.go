@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"net/netip"
@@ -277,7 +278,7 @@ func (s *sockets) Shutdown() error {
 // track makes a stream that Shutdown knows of. When others have opened too many,
 // the oldest one is cut: an honest exchange takes some round trips.
 func (s *sockets) track(conn net.Conn, inbound bool) (net.Conn, error) {
-	tracked := &stream{Conn: conn, sockets: s}
+	tracked := &stream{Conn: conn, sockets: s, awaitsLabel: inbound}
 	if s.key != security.Off {
 		tracked.screen = newStreamScreen(inbound)
 	}
@@ -331,10 +332,21 @@ type stream struct {
 	screen  streamScreen // of the one goroutine that reads
 	once    sync.Once
 	err     error
+	// awaitsLabel says that the stream is inbound, and nothing has been read. It is the reader's too.
+	awaitsLabel bool
 }
 
 func (c *stream) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
+	switch {
+	case !c.awaitsLabel:
+	case n > 0 && b[0] != labelType:
+		return 0, fmt.Errorf("%w: the connection begins with %s", ErrMalformed, oneport.Describe(b[:n]))
+	case n > 0:
+		c.awaitsLabel = false
+	case err != nil:
+		return 0, io.EOF // a health check, however it ends; see expected
+	}
 	if refusal := c.screen.check(b[:n]); refusal != nil {
 		return 0, refusal
 	}

@@ -301,9 +301,12 @@ func (t *Transport) reach(ctx context.Context, p *peer) (_ net.Conn, _ string, n
 		dialing, moved := context.WithCancelCause(dialing)
 		var follower sync.WaitGroup
 		follower.Go(func() { p.follow(dialing, locate, target, incarnation, moved) })
+		began := time.Now()
 		raw, err := t.cfg.Network.Dial(dialing, target)
 		cancel()
 		follower.Wait()
+		// A check of the link gives up sooner than a name server does, so a lookup that it has cut short may count too.
+		lookupFailed := errors.As(err, new(*net.DNSError)) && (ctx.Err() == nil || time.Since(began) >= p.patience())
 		switch {
 		case err == nil:
 			return raw, address, nameless, nil
@@ -312,11 +315,13 @@ func (t *Transport) reach(ctx context.Context, p *peer) (_ net.Conn, _ string, n
 				p.nameless.Store(false) // where its last process was seen, it need not be
 			}
 			continue
-		case errors.As(err, new(*net.DNSError)) && ctx.Err() == nil && moves < maxMoves && t.cfg.LastSeen != nil:
+		case lookupFailed && moves < maxMoves && t.cfg.LastSeen != nil:
 			p.nameless.Store(true)
 			t.warnings.warn("name "+p.node.String(), "a node's name cannot be looked up: dialing where it was seen last", "node", p.node, "error", err)
-			continue
-		case errno.Is(err, syscall.ECONNREFUSED):
+			if ctx.Err() == nil {
+				continue
+			}
+		case errno.Is(err, syscall.ECONNREFUSED) && t.isAbout(ctx, target, err):
 			err = fmt.Errorf("%w: %w", ErrRefused, err)
 		}
 		return nil, "", nameless, fmt.Errorf("%s: %w", target, err)

@@ -26,7 +26,7 @@ var (
 	// ErrNotSent says, beside the cause, that the request of a Call never left this node.
 	ErrNotSent = errors.New("not sent")
 	// ErrRefused says, beside ErrPeerDown, that nobody listens at the node's
-	// address: its process has most likely ended. Not every system tells.
+	// address: its process has most likely ended. Not every system tells, and no proxy does.
 	ErrRefused = errors.New("connection refused")
 	// ErrBusy says that the other side has reached a bound (handlers at work,
 	// streams, peers) and has not started what was asked.

@@ -40,5 +40,5 @@ func (tcp) Dial(ctx context.Context, address string) (net.Conn, error) {
 	d := net.Dialer{KeepAliveConfig: keepAlive, ControlContext: func(ctx context.Context, network, address string, c syscall.RawConn) error {
 		return errors.Join(tuneSocket(network, address, c), vnet.ControlDial(ctx, network, address, c))
 	}}
-	return d.DialContext(ctx, "tcp", address)
+	return vnet.DialTCP(ctx, &d, address)
 }

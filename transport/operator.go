@@ -9,6 +9,7 @@ import (
 	"net"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/vnet"
 	"github.com/copycat-replication/copycat/security"
 )
 
@@ -25,7 +26,7 @@ func DialOperator(ctx context.Context, address string, config *tls.Config, key [
 	if config == nil && len(key) == 0 {
 		return nil, fmt.Errorf("%w: an operator needs a key or a certificate", ErrBadKey)
 	}
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	raw, err := vnet.OS{}.Dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}

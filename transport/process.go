@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -254,8 +255,9 @@ func (t *Transport) Introduce(ctx context.Context, node id.Node) error {
 // Disconnect breaks all connections. With Config.Cluster returning zero, no new ones are made.
 func (t *Transport) Disconnect() {
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	for c := range t.conns {
-		closeQuietly(c) // a raw connection: it does not block
+	conns := slices.Collect(maps.Keys(t.conns))
+	t.mu.Unlock()
+	for _, c := range conns {
+		closeQuietly(c)
 	}
 }

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"syscall"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/sys/errno"
 	"github.com/copycat-replication/copycat/internal/sys/oneport"
 )
 
@@ -21,8 +23,9 @@ func (t *Transport) serve(raw net.Conn, number uint64) {
 	if errors.Is(err, oneport.ErrUnused) {
 		return
 	}
-	if who.node.IsZero() && who.purpose == 0 && errors.Is(err, io.EOF) {
-		return // a connect that only checks the link: see awaitOutageEnd
+	hungUp := errors.Is(err, io.EOF) || errno.Is(err, syscall.ECONNRESET)
+	if who.node.IsZero() && who.purpose == 0 && hungUp {
+		return // a balancer's health check, or one of the link: see awaitOutageEnd
 	}
 	if who.purpose == purposeOperator {
 		if err == nil {

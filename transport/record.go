@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/oneport"
 )
 
 // Handshake records have a format of their own, since they are read before
@@ -254,7 +255,7 @@ func readRecord(r io.Reader) (record, error) {
 		return record{}, fmt.Errorf("read handshake: %w", err)
 	}
 	if string(raw[:4]) != recordMagic {
-		return record{}, fmt.Errorf("%w: handshake begins with %x", ErrOtherProtocol, raw[:4])
+		return record{}, fmt.Errorf("%w: handshake begins with %s", ErrOtherProtocol, oneport.Describe(raw[:6]))
 	}
 	if raw[4] > versionMajor {
 		return record{}, fmt.Errorf("%w: the other side speaks %d.%d, this one %d.%d",

@@ -1,10 +1,14 @@
 package transport
 
 import (
+	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/oneport"
 )
 
 // A handshake that fails over credentials mostly fails on every route, and again at each dial. But the side that
@@ -35,7 +39,13 @@ var errRelayRejection = errors.New("rejected handshake with relay")
 // tlsError is the failure of a TLS handshake.
 type tlsError struct{ cause error }
 
-func (e tlsError) Error() string { return "TLS: " + e.cause.Error() }
+func (e tlsError) Error() string {
+	if other, ok := errors.AsType[tls.RecordHeaderError](e.cause); ok && other.Conn != nil { // the very first record
+		return fmt.Sprintf("TLS: %v: it begins with %s", e.cause, oneport.Describe(other.RecordHeader[:]))
+	}
+	return "TLS: " + e.cause.Error()
+}
+
 func (e tlsError) Unwrap() error { return e.cause }
 
 // isRejection reports whether a handshake failed because one side does not accept the other.

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"syscall"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/errno"
 )
 
 // TCP doubles its pauses between retransmissions, so a connection or a dial stays silent for seconds after an
@@ -56,7 +59,7 @@ func (p *peer) awaitOutageEnd(began time.Time) bool {
 			raw, _, _, err := t.reach(ctx, p)
 			if err == nil {
 				closeQuietly(raw)
-			} else if !errors.Is(err, ErrRefused) && !errors.Is(err, ErrUnknownNode) {
+			} else if !errno.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, ErrUnknownNode) {
 				return
 			}
 			select {

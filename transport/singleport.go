@@ -84,6 +84,12 @@ func (t *Transport) sort(raw net.Conn) (net.Conn, error) {
 	return p.Sort(ctx, raw)
 }
 
+// isAbout reports whether the error of a dial is about the address, and not about a proxy. See oneport.Port.IsAbout.
+func (t *Transport) isAbout(ctx context.Context, address string, err error) bool {
+	p, shared := t.cfg.Network.(singlePort)
+	return !shared || p.IsAbout(ctx, address, err)
+}
+
 // handshakesOfHost bounds the unfinished handshakes of one host. Behind a proxy, all nodes seem to be one host.
 func (t *Transport) handshakesOfHost() int {
 	if _, shared := t.cfg.Network.(singlePort); shared {

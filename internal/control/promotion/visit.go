@@ -5,8 +5,6 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"slices"
-	"strconv"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -62,24 +60,8 @@ func (v visitor) connect(ctx context.Context, node id.Node, address string) visi
 		result.ended = greeting
 	case unresolved:
 		result.ended = locating
-	case v.network.Dialer != nil && !v.isAbout(ctx, address, dialError):
+	case !v.network.IsAbout(ctx, address, dialError):
 		result.ended = proxying
 	}
 	return result
-}
-
-// isAbout reports whether an error of the program's Dial is that of a direct connection to an address. A proxy that is
-// down refuses connections too.
-func (v visitor) isAbout(ctx context.Context, address string, err error) bool {
-	op, ok := errors.AsType[*net.OpError](err)
-	if !ok || op.Op != "dial" {
-		return false
-	}
-	dialed, ok := op.Addr.(*net.TCPAddr)
-	host, port, _ := net.SplitHostPort(address) // visit has checked it
-	if !ok || strconv.Itoa(dialed.Port) != port {
-		return false
-	}
-	found, _ := v.lookUp(ctx, host) // without an address, the error stays a doubt
-	return slices.ContainsFunc(found, func(ip netip.Addr) bool { return dialed.IP.Equal(ip.AsSlice()) })
 }
