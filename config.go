@@ -85,9 +85,9 @@ type Config struct {
 	// one node: with a name for several, BootstrapExpect could found a second cluster beside members that are down.
 	//
 	// Dial is called concurrently, and must return when ctx ends. ctx does not limit the connection, which must support
-	// deadlines. An error that wraps syscall.ECONNREFUSED says that the node's process has ended, so do not wrap a
-	// proxy's own refusal. A connection that wraps a socket should have a NetConn or SyscallConn method, so that the
-	// node can tune the socket for lossy links. TLS and the ClusterKey apply on top.
+	// deadlines. A refused connection says that the node's process has ended only if the error wraps the *net.OpError of
+	// a direct dial to that node, so a proxy's refusal does not. A connection that wraps a socket should have a NetConn or
+	// SyscallConn method, so that the node can tune the socket for lossy links. TLS and the ClusterKey apply on top.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error) `json:"-" yaml:"-"`
 	// CopyCatDataDir holds everything that must survive: the node's identity,
 	// its log, its snapshots. It is made if it does not exist, and belongs to
