@@ -193,6 +193,12 @@ func RequireQuorum(ctx context.Context) context.Context { return quorum.Require(
 // IsQuorumRequired reports whether ctx is derived from RequireQuorum, for code that forwards calls.
 func IsQuorumRequired(ctx context.Context) bool { return quorum.IsRequired(ctx) }
 
+// LimitCommit returns a context under which [Subscription.Propose] gives up unless its change commits within a timeout.
+// A change that has committed by then waits for a slow state machine until ctx ends, so its caller gets the result.
+func LimitCommit(ctx context.Context, timeout time.Duration) context.Context {
+	return quorum.LimitCommit(ctx, time.Now().Add(timeout))
+}
+
 // AllowStale returns a context under which SubscribeWith, and Open of every ready-made structure, need no quorum. They
 // return with the copy that this node has stored, however old. It holds only committed changes: after an orderly stop all
 // that the node had applied, and after a crash perhaps fewer. Read it with LocalRead. Writes and other reads wait

@@ -195,3 +195,20 @@ func TestApplyContextBoundsAHungFSM(t *testing.T) {
 		}
 	})
 }
+
+// The second command is committed too, and waits behind the first.
+func TestTimeoutSparesACommittedCommand(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, s *servers) {
+		fsm := hungLedger{newLedger(), make(chan struct{})}
+		g := modelrig.Must(hashiraft.Open(s.ctx, s.Node(0), jobs, fsm, asCandidate(0)))(t)
+		l := modelrig.Must(g.Lead(s.ctx))(t)
+		results := make(chan error)
+		for _, apply := range []func([]byte, time.Duration) raft.ApplyFuture{l.Apply, g.Apply} {
+			go func() { results <- apply([]byte("k=x"), time.Second).Error() }()
+			time.Sleep(2 * time.Second)
+		}
+		close(fsm.released)
+		modelrig.Is(t, <-results, nil)
+		modelrig.Is(t, <-results, nil)
+	})
+}

@@ -148,7 +148,7 @@ func awaitStructure(ctx context.Context, cc copycat.CopyCat, id *copycat.ID) err
 }
 
 // Apply is raft.Raft.Apply, except that it returns only when the future is complete. timeout bounds the
-// whole call, unless it is 0. The errors are those of copycat.Subscription.Propose.
+// wait for the commit, unless it is 0. A committed command waits for the FSM without a limit. The errors are those of copycat.Subscription.Propose.
 //
 // It works on every node, and is not fenced. For work that only the leader may do, use [Leader.Apply].
 func (g *Group) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
@@ -157,9 +157,7 @@ func (g *Group) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 
 // ApplyLog is Apply for the Data and Extensions of a log. It ignores the other fields.
 func (g *Group) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture {
-	ctx, cancel := within(context.Background(), timeout)
-	defer cancel()
-	return g.ApplyContext(ctx, log)
+	return g.ApplyContext(commitWithin(timeout), log)
 }
 
 // ApplyContext is ApplyLog with a context, which bounds the whole call, including the wait for the FSM.
@@ -204,6 +202,13 @@ func (g *Group) Subscription() *copycat.Subscription { return g.sub }
 
 // Close ends the subscription, as copycat.Subscription.Unsubscribe does. The node keeps running.
 func (g *Group) Close(ctx context.Context) error { return g.sub.Unsubscribe(ctx) }
+
+func commitWithin(timeout time.Duration) context.Context {
+	if timeout <= 0 {
+		return context.Background()
+	}
+	return copycat.LimitCommit(context.Background(), timeout)
+}
 
 func within(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if timeout <= 0 {

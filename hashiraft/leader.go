@@ -98,9 +98,7 @@ func (l *Leader) Apply(cmd []byte, timeout time.Duration) raft.ApplyFuture {
 
 // ApplyLog is Apply for the Data and Extensions of a log. It ignores the other fields.
 func (l *Leader) ApplyLog(log raft.Log, timeout time.Duration) raft.ApplyFuture {
-	ctx, cancel := within(context.Background(), timeout)
-	defer cancel()
-	return l.ApplyContext(ctx, log)
+	return l.ApplyContext(commitWithin(timeout), log)
 }
 
 // ApplyContext is ApplyLog with a context, which bounds the whole call, including the wait for the FSM.

@@ -130,6 +130,13 @@ func (w *applyWaiters) failed(r *reply, err error) {
 	r.refuse(err)
 }
 
+// isSettled reports whether the step has reported a proposal's outcome.
+func (w *applyWaiters) isSettled(r *reply) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return r.settled
+}
+
 func (r *reply) settleLocked() {
 	r.settled = true
 	r.awaited.decideLocked()

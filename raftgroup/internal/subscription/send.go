@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/copycat-replication/copycat/internal/fault/quorum"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
@@ -17,6 +18,12 @@ func (ps *Proposals) Send(ctx context.Context, change []byte) error {
 
 // ProposeInSession implements raftgroup.Subscription.ProposeInSession, which has the contract.
 func (ps *Proposals) ProposeInSession(ctx context.Context, session api.SessionID, change []byte) (any, error) {
+	forResult := ctx
+	if deadline, isLimited := quorum.CommitDeadline(ctx); isLimited {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline)
+		defer cancel()
+	}
 	if err := ps.awaitSpace(ctx); err != nil {
 		return nil, ps.proposalError(change, err)
 	}
@@ -26,7 +33,12 @@ func (ps *Proposals) ProposeInSession(ctx context.Context, session api.SessionID
 	if err := ps.offer(ctx, grouplog.Proposal{Payload: change, Waiter: r, OnlyIn: uint64(session)}); err != nil {
 		return nil, err
 	}
-	gaveUp := ps.env.Tasks.Await(ctx, r.done) != nil && ps.abandon(r)
+	isLate := ps.env.Tasks.Await(ctx, r.done) != nil
+	if isLate && forResult.Err() == nil && ps.progress.isSettled(r) {
+		ctx = forResult
+		isLate = ps.env.Tasks.Await(ctx, r.done) != nil
+	}
+	gaveUp := isLate && ps.abandon(r)
 	if r.counted {
 		ps.callerReturns()
 	}
