@@ -18,7 +18,8 @@ type EventKind = raftgroup.EventKind
 // The kinds of events.
 const (
 	// EventLeaderChanged: a structure has another leader (Event.Node), or, after a
-	// time in which this node knew none, the same one again.
+	// time in which this node knew none, the same one again. A new replica here also reports its first leader.
+	// A node that restarts does not report the leader that it finds.
 	EventLeaderChanged = raftgroup.EventLeaderChanged
 	// EventReplicaLost: the leader, which is on this node, gives up the replica
 	// on Event.Node, which is gone; it is to be replaced.

@@ -48,4 +48,5 @@ type Event struct {
 	Node    id.Node    // its node; zero if not known here
 	By      id.Replica // the replacement
 	ByNode  id.Node
+	Joined  bool // the leader has not changed: it is the first that a new replica sees
 }

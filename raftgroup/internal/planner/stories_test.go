@@ -86,10 +86,10 @@ func TestDecideStories(t *testing.T) {
 		}, []int{1, 3, 4}, 0, "3 of 5 desired voters: too few nodes"},
 		{"two of five leave while one is lost: none of three could be lost", 5, 5, grouplog.Options{Voters: 5}, func(s *scene) {
 			s.nodes[3].Leaving, s.nodes[4].Leaving, s.dead[sceneNode(2)], s.lost[2] = true, true, true, true
-		}, []int{1, 2, 3, 4, 5}, 0, "replica 2 is lost, with node 00000000000000000000000002 or its log there: no node can take its place"},
+		}, []int{1, 2, 3, 4, 5}, 0, "replica 2 is lost, because node 00000000000000000000000002 is down or has lost its log: no node can take its place"},
 		{"one of three leaves while one is lost: it waits", 3, 3, grouplog.Options{}, func(s *scene) {
 			s.nodes[2].Leaving, s.dead[sceneNode(2)], s.lost[2] = true, true, true
-		}, []int{1, 2, 3}, 0, "replica 2 is lost, with node 00000000000000000000000002 or its log there: no node can take its place"},
+		}, []int{1, 2, 3}, 0, "replica 2 is lost, because node 00000000000000000000000002 is down or has lost its log: no node can take its place"},
 		{"the same, and an operator wishes for one", 3, 3, grouplog.Options{}, func(s *scene) {
 			s.nodes[2].Leaving, s.dead[sceneNode(2)], s.lost[2] = true, true, true
 			s.opt.Voters = 1
@@ -105,7 +105,7 @@ func TestDecideStories(t *testing.T) {
 				s.dead[sceneNode(n)], s.lost[id.Replica(n)] = true, true
 			}
 			s.opt.Voters = 5
-		}, []int{1, 2, 3, 5, 7}, 0, "replica 2 is lost, with node 00000000000000000000000002 or its log there: no node can take its place"},
+		}, []int{1, 2, 3, 5, 7}, 0, "replica 2 is lost, because node 00000000000000000000000002 is down or has lost its log: no node can take its place"},
 		{"one is lost, a spare is there, and an operator wishes for fewer: nothing is copied", 6, 5, grouplog.Options{Voters: 5}, func(s *scene) {
 			s.dead[sceneNode(2)], s.lost[2] = true, true
 			s.opt.Voters = 3

@@ -397,7 +397,7 @@ func (v *View) whyReplace(r id.Replica) string {
 	case v.Lost[r] && v.Stopped[r]:
 		return fmt.Sprintf("replica %d has stopped on node %s, whose status says why", r, node)
 	case v.Lost[r]:
-		return fmt.Sprintf("replica %d is lost, with node %s or its log there", r, node)
+		return fmt.Sprintf("replica %d is lost, because node %s is down or has lost its log", r, node)
 	case v.urgency(r) == voterLeaves:
 		return fmt.Sprintf("replica %d has to go: node %s leaves", r, node)
 	case v.where[node].Drained:

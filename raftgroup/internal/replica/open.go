@@ -156,7 +156,7 @@ func (g *Replica) startRaft(st wal.GroupState) (err error) {
 	if err != nil {
 		return fmt.Errorf("group %s: start raft: %w", g.key, err)
 	}
-	g.rn = &raftNode{RawNode: *rn, startCommit: hard.GetCommit()}
+	g.rn = &raftNode{RawNode: *rn, startCommit: hard.GetCommit(), startTerm: hard.GetTerm()}
 	g.store.hard, g.store.conf = nil, nil // raft has asked for them
 	followReadDelay(g)
 	g.cursor.publish(g.state.Index)

@@ -16,6 +16,7 @@ import (
 type raftNode struct {
 	raft.RawNode
 	startCommit uint64 // committed when Raft began here: an earlier process has acted on those entries
+	startTerm   uint64 // the term then
 }
 
 func (n *raftNode) term() uint64 { return n.BasicStatus().GetTerm() }

@@ -182,27 +182,28 @@ func (g *Replica) emit(e api.Event) {
 	}
 }
 
-// noteLeader tells of a new leader.
-func (l *leaderContact) noteLeader(g *Replica) {
+// noteLeader tells of a new leader. A replica's first one may have led for long, unless the replica has voted in its
+// election. That is no news after a restart. A new replica reports it, since that ends the alarm of the one before.
+func (l *leaderContact) noteLeader(g *Replica, hadLeader bool) {
 	if g.lead == raft.None {
 		return
 	}
-	l.emitLeader(g, api.EventLeaderChanged)
+	st := g.rn.BasicStatus()
+	hasVoted := st.GetTerm() > g.rn.startTerm && st.GetVote() != raft.None
+	if isChange := hadLeader || hasVoted; isChange || g.record.NeverCurrent {
+		r := id.Replica(g.lead)
+		g.emit(api.Event{Kind: api.EventLeaderChanged, Replica: r, Node: g.state.Members[r], Joined: !isChange})
+	}
 	l.found(g.now)
 	l.noteQuorum(g)
-}
-
-// emitLeader tells of an event that names the leader.
-func (l *leaderContact) emitLeader(g *Replica, kind api.EventKind) {
-	r := id.Replica(g.lead)
-	g.emit(api.Event{Kind: kind, Replica: r, Node: g.state.Members[r]})
 }
 
 // noteQuorum notes that a leader is heard.
 func (l *leaderContact) noteQuorum(g *Replica) {
 	if g.quorumLost {
 		g.quorumLost, g.statusDirty = false, true
-		l.emitLeader(g, api.EventQuorumRegained)
+		r := id.Replica(g.lead)
+		g.emit(api.Event{Kind: api.EventQuorumRegained, Replica: r, Node: g.state.Members[r]})
 	}
 }
 

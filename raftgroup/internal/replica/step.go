@@ -205,8 +205,9 @@ func (g *Replica) onSoftState(s *raft.SoftState) {
 	}
 	g.failedCampaigns.Follow(g.role, s)
 	g.role, g.lead, g.statusDirty = s.RaftState, s.Lead, true
+	hadLeader := g.earlyCampaign.leader != 0
 	if s.Lead != raft.None {
-		if hadLeader := g.earlyCampaign.leader != 0; hadLeader && changed {
+		if hadLeader && changed {
 			g.host.LeaderChanges.Add(1)
 		}
 		g.earlyCampaign.noteOutage(g, id.Replica(s.Lead))
@@ -219,7 +220,7 @@ func (g *Replica) onSoftState(s *raft.SoftState) {
 	g.leader.onRole(g, s.RaftState == raft.StateLeader)
 	if changed {
 		g.clock.OnNewLeader()
-		g.leaderContact.noteLeader(g)
+		g.leaderContact.noteLeader(g, hadLeader)
 	}
 }
 
