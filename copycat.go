@@ -310,6 +310,7 @@ type CopyCat interface {
 	// in the background, such as an Ack whose context had ended. It then refuses new calls of [Call], closes the
 	// sharded stores, and waits up to two seconds for those and for running call handlers. Then sessions with a TTL expire,
 	// so that their locks pass on. Shutdown waits up to two seconds for that to commit.
+	// A structure that is led here and is about to get its third voter has up to five seconds for that.
 	// If voters are in distant data centers, it also takes up to a second to transfer this node's leaderships.
 	Shutdown()
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/pb/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -17,6 +18,8 @@ import (
 const (
 	// handOverLimit bounds HandOver, whatever the number of groups and the state of the network.
 	handOverLimit = 950 * time.Millisecond
+	// growthLimit bounds AwaitGrowth.
+	growthLimit = 5 * time.Second
 	// handOverWindow is how many transfers are under way at a time, so that few groups are left to step when the time is over.
 	handOverWindow = 512
 	// handOverPoll is the pause between two looks at the transfers.
@@ -25,6 +28,26 @@ const (
 	// leaders need that long to stream to their other followers.
 	followRoundTrips = 4
 )
+
+// AwaitGrowth precedes HandOver. It gives the groups that this node leads a moment to get the voters that they are about
+// to have, because they could not go on without this node before that. It moves and removes no vote.
+func (h *Host) AwaitGrowth() {
+	ctx, cancel := h.env.Tasks.Within(h.env.Ctx, growthLimit)
+	defer cancel()
+	h.env.ForgetNodes() // a node may have joined since the last tick
+	for _, g := range h.registry.replicas() {
+		for mayGrow(g.SharedStatus()) {
+			if grows, _ := replica.Ask(ctx, g, replica.IsGrowing{}); !grows || h.env.Sleep(ctx, 5*handOverPoll) != nil {
+				break
+			}
+		}
+	}
+}
+
+func mayGrow(st *api.GroupStatus) bool {
+	needsEveryVoter := len(st.Voters) < planner.FewVoters || st.Joint && len(st.Outgoing) < planner.FewVoters
+	return st.IsLeader && needsEveryVoter && !st.Quiet
+}
 
 // HandOver prepares for Close. It transfers the leadership of each group that has a distant voter, which spares the
 // others an election across the WAN. It returns within a second. From then on, this host does not seek to lead.
