@@ -3,7 +3,7 @@ module github.com/copycat-replication/copycat/hashiraft
 go 1.26.0
 
 require (
-	github.com/copycat-replication/copycat v0.0.0-20270104201515-70ce8ccd7ae3
+	github.com/copycat-replication/copycat v0.0.0-20270105110546-fa4a90d76de8
 	github.com/hashicorp/raft v1.7.3
 )
 
