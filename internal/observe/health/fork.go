@@ -32,7 +32,7 @@ func (f *Facts) forkConditions() []Condition {
 }
 
 // pendingPromotionConditions reports that the node serves nothing, because it has heard of a promotion and has not
-// reached the promoted catalog. It keeps that news only in memory, so a restart ends the wait.
+// reached the promoted catalog. It keeps that news only in memory, so a restart forgets it.
 func (f *Facts) pendingPromotionConditions() []Condition {
 	if f.PromotedPeer.IsZero() {
 		return nil
@@ -42,7 +42,7 @@ func (f *Facts) pendingPromotionConditions() []Condition {
 		Cause: fmt.Errorf("%w: node %s has followed a promotion, and this node serves nothing until it has reached the promoted site's catalog",
 			catalog.ErrCatalogUnavailable, f.PromotedPeer),
 		Remedy: "start or reconnect the promoted site's voting nodes; if the promotion was a rehearsal and they are gone, " +
-			"stop every process that took part in it, delete its data directory, and then restart this node",
+			"stop every process that took part in it, delete its data directory, restart the nodes that report this, and then run copycat resume",
 	}}
 }
 

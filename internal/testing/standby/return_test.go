@@ -68,6 +68,7 @@ func TestEarlyFailBackKeepsNewWrites(t *testing.T) {
 		s.promote(2, copycat.PromoteOptions{})
 		s.put(s.open(2, "m"), "k", 2)
 		s.startA()
+		s.resume(0)
 		stale := s.open(0, "m")
 		for i := range 20 { // the old site's log is the longer one
 			s.put(stale, fmt.Sprint("split", i), 1)

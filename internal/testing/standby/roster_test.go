@@ -115,6 +115,7 @@ func TestPrimaryRemembersItsStandbyAcrossARestart(t *testing.T) {
 		s.settle()
 		s.cut()
 		s.restart(0, 1)
+		s.resume(0)
 		s.put(s.open(0, "m"), "k", 2)
 		time.Sleep(90 * time.Second)
 		if err := copycat.AwaitStandby(s.within(time.Second), s.Node(0), copycat.NamedID("m")); err == nil || errors.Is(err, copycat.ErrNoStandby) {

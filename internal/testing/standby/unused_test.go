@@ -283,8 +283,8 @@ func TestClientOfARehearsalIsReported(t *testing.T) {
 		s.Wipe(3)
 		heal()
 		s.eventually("a condition", 3*time.Minute, func() bool { return s.raised(0, copycat.ConditionPromotionPending) != nil })
-		if c := s.raised(0, copycat.ConditionPromotionPending); !strings.Contains(c.Cause.Error(), s.nodeID(client)) {
-			t.Errorf("the condition does not name the client: %v", c)
+		if c := s.raised(0, copycat.ConditionPromotionPending); !strings.Contains(c.Cause.Error(), s.nodeID(client)) || !strings.Contains(c.Remedy, "copycat resume") {
+			t.Errorf("the condition does not name the client and the last step: %v; %s", c, c.Remedy)
 		}
 
 		s.Wipe(client)
@@ -292,6 +292,8 @@ func TestClientOfARehearsalIsReported(t *testing.T) {
 			s.Config(node).AwaitOtherSite = 0
 			s.restart(node)
 		}
+		s.expectWaiting(0) // a neighbor that has heard of a promotion ends no wait
+		s.resume(0)
 		s.expect(0, "m", "k", 2)
 		s.put(s.open(0, "new"), "k", 1)
 		time.Sleep(time.Minute)

@@ -43,6 +43,11 @@ func (s sites) expectWaiting(node int) {
 	}
 }
 
+func (s sites) resume(node int) {
+	s.t.Helper()
+	s.ok(copycat.ResumeSite(s.within(time.Minute), s.Node(node)))
+}
+
 func (s sites) failOver() (heal func()) {
 	s.put(s.open(0, "m"), "k", 1)
 	s.settle()
@@ -113,6 +118,36 @@ func TestResumeEndsTheWaitAndNoHandle(t *testing.T) {
 			s.Stop(node)
 			s.startAll(node)
 			s.put(s.open(node, "m"), "k", 3)
+		}
+	})
+}
+
+// A drained standby keeps its copies, so it may have been promoted.
+func TestDrainedStandbyIsAwaited(t *testing.T) {
+	twoSites(t, 2, func(_ *testing.T, s sites) {
+		ctx, target := s.Operator(s.within(time.Minute), 0)
+		_, err := nodestatus.Drain.Call(ctx, target, nodestatus.DrainRequest{DataCenter: "b"})
+		s.ok(err)
+		s.restartWithoutStandby()
+		s.expectWaiting(0)
+		s.resume(0)
+		s.put(s.open(1, "m"), "k", 2)
+	})
+}
+
+// Each process passes its evidence on, also when none is left that has seen the standby.
+func TestRollingRestartsNeedNoStandby(t *testing.T) {
+	twoSites(t, 3, func(t *testing.T, s sites) {
+		s.put(s.open(0, "m"), "k", 1)
+		s.settle()
+		s.loseB()
+		for turn := range 2 * s.size {
+			node := turn % s.size
+			s.Stop(node)
+			if _, took := s.startAll(node); took > 2*time.Second {
+				t.Errorf("the start of node %d took %v", node, took)
+			}
+			s.put(s.open(node, "m"), "k", turn)
 		}
 	})
 }

@@ -276,6 +276,10 @@ func (l *liveRun) restart(nodes ...int) {
 	l.end(nodes...)
 	l.pause(0, 5*time.Second)
 	l.broken = !l.start(nodes...)
+	if waitsForStandby := l.twoSites() && len(nodes) == len(l.present(l.voters)); waitsForStandby && !l.broken {
+		node := l.anyVoter()
+		l.must("ResumeSite returns", node, func(ctx context.Context) error { return copycat.ResumeSite(ctx, l.c.Node(node)) })
+	}
 	l.pause(0, virtual.Pick(l.r, time.Second, time.Minute))
 }
 
