@@ -1,7 +1,8 @@
 // Package virtual runs whole nodes in a testing/synctest bubble, on a network and disks in memory.
 // copycattest.Simulate is its public face. The project's tests use it directly for the faults that users do not get.
 //
-// A machine keeps its address, disk and clock across restarts. A process is one run of a node on a machine.
+// A machine keeps its disk, its clock and, until Move, its address across restarts.
+// A process is one run of a node on a machine.
 package virtual
 
 import (
@@ -78,6 +79,8 @@ type Cluster struct {
 	changed  time.Time         // of the schedule
 	nodeIDs  map[string]string // the name of each node that has run
 	names    map[string]string // the IP address of each Hostname
+	outages  []*nameOutage
+	moves    int
 	onError  func(node string, err error)
 
 	jumpedAt atomic.Pointer[time.Time] // see HasJumpedSince
@@ -90,6 +93,7 @@ type machine struct {
 	behind atomic.Uint32 // see SetLevel
 
 	// Guarded by Cluster.mu.
+	address  string // see Move
 	hostname string // as of its latest start
 	disk     *disk
 	process  *Process // the latest
@@ -97,7 +101,7 @@ type machine struct {
 	busy     bool // an injected fault owns the machine
 }
 
-// Host returns a machine's IP address. It is from the range for documentation, and no socket is opened on it.
+// Host returns a machine's first IP address. It is from the range for documentation, and no socket is opened on it.
 func Host(i int) string { return fmt.Sprint("192.0.2.", i+1) }
 
 // found starts all nodes, and waits until they know one another.
@@ -163,13 +167,13 @@ func (c *Cluster) Add(configure func(i int, cfg *copycat.Config)) int {
 	defer c.adding.Unlock()
 	i, cfg := c.Len(), copycat.DefaultConfig()
 	cfg.Hostname, cfg.CopyCatDataDir, cfg.DataCenter = Host(i), "/copycat", fmt.Sprint("dc", i+1)
-	m := &machine{index: i, config: cfg, disk: c.newDisk()}
+	m := &machine{index: i, address: Host(i), config: cfg, disk: c.newDisk()}
 	cfg.Logger = slog.New(slog.NewTextHandler(nodeLog{c, m}, &slog.HandlerOptions{ReplaceAttr: shorten}))
 	if configure != nil {
 		configure(i, cfg)
 	}
 	for other := range i {
-		c.Net.SetLatency(Host(i), Host(other), defaultLatency)
+		c.Net.SetLatency(Host(i), c.address(other), defaultLatency)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -228,7 +232,7 @@ func (c *Cluster) Operator(ctx context.Context, i int) (_ context.Context, targe
 			return nil, err
 		}
 		return c.Net.Host(host).Dial(ctx, address)
-	}), net.JoinHostPort(Host(i), controlPort)
+	}), net.JoinHostPort(c.address(i), controlPort)
 }
 
 // Sleep waits for d, and reports false if ctx has ended.

@@ -15,7 +15,7 @@ func (c *Cluster) Degrade(what string, q memnet.Quality, selected func(from, to 
 		for from := range c.Len() {
 			for to := range c.Len() {
 				if from != to && selected(from, to) {
-					c.Net.SetQuality(Host(from), Host(to), q)
+					c.Net.SetQuality(c.address(from), c.address(to), q)
 				}
 			}
 		}

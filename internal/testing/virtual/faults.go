@@ -181,7 +181,7 @@ func oneWay(ctx context.Context, c *Cluster, s Strike) {
 func reset(ctx context.Context, c *Cluster, s Strike) {
 	for n := 0; n < 5 && ctx.Err() == nil; n++ {
 		c.Note("reset the connections on %s", link(s.Node, s.Other))
-		c.Net.Reset(Host(s.Node), Host(s.Other))
+		c.Net.Reset(c.address(s.Node), c.address(s.Other))
 		Sleep(ctx, Between(s.Rand, time.Millisecond, time.Second))
 	}
 }
@@ -190,10 +190,10 @@ func reset(ctx context.Context, c *Cluster, s Strike) {
 func lag(ctx context.Context, c *Cluster, s Strike) {
 	d := Between(s.Rand, 100*time.Millisecond, time.Second).Round(time.Millisecond)
 	c.Note("add %v to %s", d, link(s.Node, s.Other))
-	c.Net.AddLatency(Host(s.Node), Host(s.Other), d)
+	c.Net.AddLatency(c.address(s.Node), c.address(s.Other), d)
 	<-ctx.Done()
 	c.Note("take %v off %s", d, link(s.Node, s.Other))
-	c.Net.AddLatency(Host(s.Node), Host(s.Other), -d)
+	c.Net.AddLatency(c.address(s.Node), c.address(s.Other), -d)
 }
 
 // crashTorn is Crash, except that any part of the unsynced data may have reached the disk.

@@ -38,7 +38,7 @@ func (c *Cluster) Heal() {
 // SetLatency sets the delay between two machines, each way.
 func (c *Cluster) SetLatency(a, b int, oneWay time.Duration) {
 	c.Note("delay %s by %v", link(a, b), oneWay)
-	c.Net.SetLatency(Host(a), Host(b), oneWay)
+	c.Net.SetLatency(c.address(a), c.address(b), oneWay)
 }
 
 func (c *Cluster) changeCuts(change func()) {
@@ -55,7 +55,7 @@ func (c *Cluster) applyCutsLocked() {
 			for selected := range c.cuts {
 				isCut = isCut || from != to && (*selected)(from, to)
 			}
-			c.Net.SetCut(Host(from), Host(to), isCut)
+			c.Net.SetCut(c.machines[from].address, c.machines[to].address, isCut)
 		}
 	}
 }

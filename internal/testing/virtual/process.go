@@ -83,8 +83,8 @@ func (c *Cluster) StartContext(ctx context.Context, i int) error {
 		c.shutDown(old) // the test may have called Shutdown or Leave itself
 	}
 	c.Note("start node %d", i)
-	c.Net.Crash(Host(i))
-	c.Net.SetPower(Host(i), true)
+	c.Net.Crash(c.address(i))
+	c.Net.SetPower(c.address(i), true)
 
 	c.mu.Lock()
 	c.publishLocked(m)
@@ -94,11 +94,12 @@ func (c *Cluster) StartContext(ctx context.Context, i int) error {
 	}
 	m.starts++
 	m.disk.cold = m.disk.cold.Crash() // Close is final
-	p := &Process{Index: i, Name: fmt.Sprintf("n%d.%d", i, m.starts), host: c.Net.Host(Host(i))}
+	p := &Process{Index: i, Name: fmt.Sprintf("n%d.%d", i, m.starts), host: c.Net.Host(m.address)}
+	network := namedHost{p.host, c, i}
 	env := node.Environment{
-		FS: m.disk.fs, Cold: m.disk.cold, Network: namedHost{p.host, c}, BootClock: node.SystemClock{},
+		FS: m.disk.fs, Cold: m.disk.cold, Network: network, BootClock: node.SystemClock{},
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(m.offset.Load())) },
-		Lookup: c.lookUp, LevelsBehind: m.behind.Load(), SlowClockThreshold: c.slowClockThreshold,
+		Lookup: network.lookUp, LevelsBehind: m.behind.Load(), SlowClockThreshold: c.slowClockThreshold,
 	}
 	c.mu.Unlock()
 	if c.seed != 0 {
@@ -115,7 +116,7 @@ func (c *Cluster) StartContext(ctx context.Context, i int) error {
 		return err
 	}
 	if p.Node, err = copycat.NewCopyCatContext(node.WithEnvironment(ctx, env), &cfg); err != nil {
-		c.Net.Crash(Host(i))
+		c.Net.Crash(c.address(i))
 		return fmt.Errorf("node %d: %w", i, err)
 	}
 	if p.inner, err = node.Of(p.Node); err != nil {
@@ -227,13 +228,13 @@ func (c *Cluster) crash(i int, note string, power bool, remains func(*memfs.FS) 
 	p.unwinding.Store(up)
 	p.inner.SkipFarewells()
 	p.host.Kill()
-	c.Net.SetPower(Host(i), false)
+	c.Net.SetPower(c.address(i), false)
 	c.mu.Lock()
 	c.machines[i].disk = c.machines[i].disk.crash(remains)
 	c.mu.Unlock()
 	if !power {
-		c.Net.Crash(Host(i))
-		c.Net.SetPower(Host(i), true)
+		c.Net.Crash(c.address(i))
+		c.Net.SetPower(c.address(i), true)
 	}
 	c.Note(note, i)
 	p.cancel()

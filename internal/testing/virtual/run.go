@@ -111,6 +111,6 @@ func (c *Cluster) end() {
 	}
 	c.tasks.Wait()
 	for i := range c.Len() {
-		c.Net.Crash(Host(i))
+		c.Net.Crash(c.address(i))
 	}
 }

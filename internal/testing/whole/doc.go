@@ -23,6 +23,7 @@
 //     while the other nodes restart. Every call must still work, and the status must name the missing nodes.
 //   - TestTwoSites (sites_test.go) cuts the link, and loses, restarts and promotes either site in any order. It keeps a
 //     model of each site's history (sites_model_test.go). When the sites meet, the last promotion must win everything.
+//     Name servers fail, addresses move and links come late (sites_fork_test.go), and still only one site may take writes.
 //
 // The flags whole.liveness and whole.sites set their numbers of seeds, and whole.seed the first one.
 //

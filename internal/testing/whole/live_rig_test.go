@@ -40,10 +40,19 @@ type liveLayout struct {
 	Latency        time.Duration // between data centers, each way
 	ReplaceAfter   time.Duration
 	AwaitOtherSite time.Duration
+	// Named nodes advertise a name instead of an IP address.
+	Named, SinglePort bool
 }
 
 func (l liveLayout) dataCenter(node int) string { return strings.ToLower(l.Nodes[node : node+1]) }
 func (l liveLayout) votes(node int) bool        { return unicode.IsLower(rune(l.Nodes[node])) }
+
+func (l liveLayout) hostname(node int) string {
+	if l.Named {
+		return fmt.Sprintf("n%d.%s.test", node, l.dataCenter(node))
+	}
+	return virtual.Host(node)
+}
 
 // where returns the nodes that selected accepts.
 func (l liveLayout) where(selected func(node int) bool) (nodes []int) {
@@ -56,9 +65,16 @@ func (l liveLayout) where(selected func(node int) bool) (nodes []int) {
 }
 
 func (l liveLayout) configure(node int, cfg *copycat.Config) {
+	port := cfg.GossipPort
+	if cfg.SinglePort = l.SinglePort; l.SinglePort {
+		port = cfg.CopyCatPort
+	}
+	if l.Named {
+		cfg.Hostname, cfg.BindAddress = l.hostname(node), virtual.Host(node)
+	}
 	voters := l.where(l.votes)
 	for _, voter := range voters {
-		cfg.PeersToContact = append(cfg.PeersToContact, net.JoinHostPort(virtual.Host(voter), strconv.Itoa(cfg.GossipPort)))
+		cfg.PeersToContact = append(cfg.PeersToContact, net.JoinHostPort(l.hostname(voter), strconv.Itoa(port)))
 	}
 	if l.votes(node) {
 		cfg.BootstrapExpect = len(voters)

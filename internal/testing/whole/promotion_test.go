@@ -134,8 +134,9 @@ func (w *world) failOver(running deployment, programs map[string]func(*client)) 
 
 	restore()
 	heal()
+	limit := virtual.Pick(r, 0, 0, time.Minute)
 	for i := 0; i < w.c.Len(); i += 2 {
-		w.c.Config(i).AwaitOtherSite = time.Minute
+		w.c.Config(i).AwaitOtherSite = limit
 		w.c.Restart(i)
 	}
 	time.Sleep(virtual.Between(r, 5*second, 15*second))

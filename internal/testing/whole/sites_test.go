@@ -24,6 +24,7 @@ const sitesEvents = 9
 
 // TestTwoSites cuts the link between two sites, and loses, restarts and promotes either site in any order. Every site
 // that leads keeps working. When the sites meet, all nodes must have the history of the last promotion.
+// The faults that could cause a second primary site are in sites_fork_test.go.
 func TestTwoSites(t *testing.T) {
 	long.Medium(t)
 	liveSeeds(t, cmp.Or(*sitesCount, long.Size[uint64](2, 12)), func(t *testing.T, seed uint64) {
@@ -34,7 +35,9 @@ func TestTwoSites(t *testing.T) {
 			Profile:        virtual.Pick(r, copycat.LAN, copycat.WAN, copycat.WAN),
 			Latency:        2 * time.Millisecond,
 			ReplaceAfter:   virtual.Pick(r, 30*time.Second, time.Minute),
-			AwaitOtherSite: virtual.Pick(r, 0, 15*time.Second),
+			AwaitOtherSite: virtual.Pick(r, 0, 0, 0, 15*time.Second),
+			Named:          seed%3 != 0,
+			SinglePort:     seed%2 == 1,
 		}
 		if layout.Profile == copycat.WAN {
 			layout.Latency = 25 * time.Millisecond
@@ -51,6 +54,10 @@ type sitesSite struct {
 	up            bool
 	// leads means that the site has the majorities of its own history. After a promotion both sites do, until they meet.
 	leads bool
+	// alone means that the site was promoted, and has not met the other one since. It restarts without waiting.
+	alone bool
+	// waits means that the site has restarted, and must acknowledge nothing until it meets the other one.
+	waits bool
 	// promoting means that the site's processes have made a promotion, and have not heard the other site since. A
 	// further command then only continues that promotion.
 	promoting  bool
@@ -58,7 +65,7 @@ type sitesSite struct {
 	history    *sitesHistory
 }
 
-func (s *sitesSite) serves() bool { return s.up && s.leads }
+func (s *sitesSite) serves() bool { return s.up && s.leads && !s.waits }
 
 // sitesRun is one seed of TestTwoSites.
 type sitesRun struct {
@@ -163,6 +170,7 @@ func (s *sitesRun) separate() {
 		liveStep{3, func() { s.loseAmidCreations(primary) }},
 		liveStep{1, func() { s.lose(primary.other) }},
 		liveStep{2, func() { s.setPrimary(primary.other) }},
+		liveStep{liveIf(s.Named, 3), func() { s.moveUnseen(primary) }},
 	)
 }
 
@@ -187,6 +195,10 @@ func (s *sitesRun) goOnApart() {
 			liveStep{liveIf(site.up, 1), func() { s.restart(site) }},
 			liveStep{liveIf(!site.up, 2), func() { s.bringBack(site) }},
 			liveStep{liveIf(!site.up && behind, 5), func() { s.bringBack(site) }},
+			liveStep{liveIf(!site.up && behind, 10), func() { s.bootBeforeLink(site) }},
+			liveStep{liveIf(site.waits && site.leads, 3), func() { s.resume(site) }},
+			liveStep{liveIf(site.waits && site.leads, 2), promote},
+			liveStep{liveIf(site.waits && s.heal != nil, 4), s.repairLink},
 		)
 	}
 	s.draw(steps...)
@@ -216,6 +228,7 @@ func (s *sitesRun) lose(site *sitesSite) {
 
 func (s *sitesRun) noteLoss(site *sitesSite) {
 	site.up = false
+	site.waits = false
 	site.promoting = false
 	s.together = false
 	// A site that hears of a later promotion stops serving. The model does not follow that, so no client may tell it.
@@ -256,21 +269,38 @@ func (s *sitesRun) bringBack(site *sitesSite) {
 	if meets && s.diverged() {
 		s.pause(0, virtual.Pick(s.r, time.Second, 70*time.Second)) // Gossip treats a node differently after a minute.
 	}
+	if s.Named && s.chance(0.4) {
+		s.move(site)
+	}
 	if meets && s.chance(0.15) {
 		s.c.Note("the return will be interrupted")
 		s.start(site.nodes...)
 		s.pause(0, 3*time.Second)
 		s.end(site.nodes...)
 	}
-	if s.stuck = !s.start(site.nodes...); s.stuck {
+	// A configured AwaitOtherSite runs out before the start returns.
+	mustWait := s.AwaitOtherSite == 0 && !site.alone
+	start := s.startSite
+	if meets && mustWait && s.Named && s.diverged() && s.chance(0.5) {
+		start = s.bootBeforeNames
+	}
+	if start(site); s.stuck {
 		return
 	}
-	site.up = true
-	if meets {
+	switch {
+	case meets:
 		s.meet(site)
-	} else if site.serves() && site.other.serves() {
+	case mustWait:
+		site.waits = true
+		s.checkWait(site)
+	case site.serves() && site.other.serves():
 		s.split = true
 	}
+}
+
+func (s *sitesRun) startSite(site *sitesSite) {
+	site.up = s.start(site.nodes...)
+	s.stuck = !site.up
 }
 
 // promote runs the command until it succeeds. A first attempt may time out, and the site may then restart.
@@ -282,14 +312,26 @@ func (s *sitesRun) promote(site *sitesSite) {
 		s.split = true
 	}
 	node := virtual.Pick(s.r, site.voters...)
-	promote := func(ctx context.Context, force bool) error {
-		_, err := copycat.Promote(ctx, s.c.Node(node), copycat.PromoteOptions{Force: force})
+	var options copycat.PromoteOptions
+	promote := func(ctx context.Context) error {
+		_, err := copycat.Promote(ctx, s.c.Node(node), options)
 		return err
+	}
+	if s.Named && !site.alone && s.chance(0.3) {
+		repair := s.failNames(site)
+		if s.checkRefusal(site); s.stuck {
+			return
+		}
+		if options.OtherSiteStopped = !site.other.up; options.OtherSiteStopped {
+			defer repair()
+		} else {
+			repair()
+		}
 	}
 	if s.chance(0.25) {
 		// The command first gives the other site two seconds to answer.
 		limit := 2*time.Second + virtual.Between(s.r, 0, virtual.Pick(s.r, 30*time.Millisecond, time.Second))
-		err := s.once(limit, func(ctx context.Context) error { return promote(ctx, false) })
+		err := s.once(limit, promote)
 		s.c.Note("the first attempt has ended: %.100v", err)
 		if s.chance(0.5) {
 			s.end(site.nodes...)
@@ -297,7 +339,7 @@ func (s *sitesRun) promote(site *sitesSite) {
 			s.start(site.nodes...)
 		}
 	}
-	err := s.retry(livePatience, func(ctx context.Context) error { return promote(ctx, false) })
+	err := s.retry(livePatience, promote)
 	if errors.Is(err, copycat.ErrPromotionRefused) {
 		s.violated("a promotion needs no force", "site %s: %v", site.name, err)
 	} else if err != nil {
@@ -316,6 +358,7 @@ func (s *sitesRun) promote(site *sitesSite) {
 		clear(site.history.had) // The audit finds out what has crossed the link.
 	}
 	site.leads = true
+	site.alone, site.waits = true, false
 	site.promoting = true
 	site.promotedAt = time.Now()
 	s.outsiderSide = nil
@@ -361,8 +404,8 @@ func (s *sitesRun) meet(returned *sitesSite) {
 	loser := winner.other
 	s.c.Note("-- the sites meet, and the history of site %s must survive", winner.name)
 	s.abandon(loser)
-	// A node that starts asks the other site before it votes. A running one serves its history until it hears the news.
-	unaware := s.diverged() && returned != loser
+	// A node that starts or waits asks the other site before it votes. Any other serves its history until it hears the news.
+	unaware := s.diverged() && returned != loser && !loser.waits
 	s.split = unaware
 	copiesAnew := s.diverged()
 	rushes := s.diverged() && !unaware && s.chance(0.5)
@@ -374,8 +417,9 @@ func (s *sitesRun) meet(returned *sitesSite) {
 		return
 	}
 	loser.leads = false
-	loser.promoting = false
-	winner.promoting = false
+	for _, site := range []*sitesSite{loser, winner} {
+		site.promoting, site.alone, site.waits = false, false, false
+	}
 	s.split = false
 	s.together = true
 	justReturned := returned == loser && !rushes
