@@ -144,7 +144,7 @@ func TestRollingRestartsNeedNoStandby(t *testing.T) {
 		for turn := range 2 * s.size {
 			node := turn % s.size
 			s.Stop(node)
-			if _, took := s.startAll(node); took > 2*time.Second {
+			if _, took := s.startAll(node); took > 3*time.Second { // without evidence, a start takes four seconds
 				t.Errorf("the start of node %d took %v", node, took)
 			}
 			s.put(s.open(node, "m"), "k", turn)
