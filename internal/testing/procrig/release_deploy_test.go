@@ -3,6 +3,7 @@
 package procrig
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -148,4 +149,51 @@ func TestReleaseLeadsADeploy(t *testing.T) {
 			t.Errorf("after the rollout node %d has %+v, want %+v", n.Number, got, want)
 		}
 	}
+}
+
+// rotateIncomplete starts a key rotation from an incomplete copy, which stays subscribed. It returns the errors.
+func rotateIncomplete(cc copycat.CopyCat, structure string) string {
+	ctx, cancel := context.WithTimeout(context.Background(), callPatience*3/4)
+	defer cancel()
+	ring, ringErr := copycat.NewKeyring(1, bytes.Repeat([]byte{1}, 32))
+	id, err := copycat.ParseID(structure)
+	if err = errors.Join(ringErr, err); err != nil {
+		return err.Error()
+	}
+	typed, err := copycat.TypedMachine[plainLedger, plainLedger, int]{
+		Apply: func(*plainLedger, plainLedger, copycat.Commit) int { return 0 },
+	}.Subscribe(ctx, cc, id, copycat.WithKeyring(ring))
+	if err != nil {
+		return err.Error()
+	}
+	_, err = typed.Subscription.Propose(ctx, []byte(`{"Notes":"unknown"}`))
+	return fmt.Sprint(errors.Join(err, ring.Add(2, bytes.Repeat([]byte{2}, 32)), ring.Use(2)))
+}
+
+// During a key rotation, a leader of release 0.13 tries to force a snapshot out of an incomplete copy.
+func TestReleaseStopsAskingAnIncompleteCopy(t *testing.T) {
+	long.Only(t)
+	old := releaseBinary(t, releases[released.Last().Number])
+	t.Parallel()
+	r := New(t, Options{Seed: newSeed()})
+	leader, subscriber := r.Nodes[0], r.Nodes[1]
+	leader.Binary = old
+	r.StartAll()
+	s := r.Structure()
+	if got, err := Call[string](subscriber.Process(), "rotate incomplete", s.ID); err != nil || got != "<nil>" {
+		t.Fatal(got, err)
+	}
+	r.AwaitVoters(s, 3)
+	catalog(leader, "prefer", s, leader.DataCenter, nil)
+	r.Leader(s, r.Others(leader)...)
+	var commit uint64
+	var since time.Time
+	r.Wait(time.Minute, "a pause in the requests", func() (bool, string) {
+		st, err := subscriber.Status()
+		x, _ := st.Structure(s.ID)
+		if x.Commit != commit {
+			commit, since = x.Commit, time.Now()
+		}
+		return err == nil && x.Snapshot == 0 && time.Since(since) > 10*time.Second, fmt.Sprintf("%+v, %v", x, err)
+	})
 }

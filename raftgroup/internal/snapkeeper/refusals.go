@@ -50,7 +50,7 @@ type round struct {
 // response is what one session has made of its requests.
 type response struct {
 	asked, refused uint64 // the indexes of the newest such requests
-	incomplete     bool   // the reason of that refusal
+	incomplete     bool   // the reason of any of its refusals; only the first one says so
 }
 
 // Requested follows an applied request for a snapshot, or a refusal.
@@ -84,7 +84,7 @@ func (s *search) noteRequest(o *grouplog.Outcome) {
 
 func (s *search) noteRefusal(refusal grouppb.SnapshotRefusal, pending *grouplog.SnapshotRequest) {
 	if r := s.sessions[refusal.Session]; refusal.Index > r.refused {
-		s.sessions[refusal.Session] = response{asked: max(r.asked, refusal.Index), refused: refusal.Index, incomplete: refusal.Incomplete}
+		s.sessions[refusal.Session] = response{asked: max(r.asked, refusal.Index), refused: refusal.Index, incomplete: r.incomplete || refusal.Incomplete}
 	}
 	isUnasked := refusal.Index == pending.Index && refusal.Session != pending.Session
 	if refusal.Index > s.last.Index && !isUnasked {

@@ -147,6 +147,15 @@ func TestSnapshotAwaitsNoDigestFromAnIncompleteCopy(t *testing.T) {
 	s.expect(s.review(1, 2, 3), "announce A")
 }
 
+func TestCopyStaysIncompleteAfterALaterRefusal(t *testing.T) {
+	s := newScript(t, "aaa", 1)
+	s.request(1)
+	s.decline()
+	s.request(1)
+	s.fail()
+	s.check(s.refusals.responseOf(1).incomplete, "a producer would wait for its digest")
+}
+
 func TestNothingOverridesARefusal(t *testing.T) {
 	for name, press := range map[string]func(*script){
 		"a long log":              func(s *script) { s.writeLog(2048 * mib) },
