@@ -1,9 +1,15 @@
 package node
 
 import (
+	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
+	"time"
 )
+
+// acceptRetry exceeds the transport's longest pause after a failed Accept.
+const acceptRetry = 3 * time.Second
 
 // ownedListener closes the program's listener once. Both the transport and a start that fails close it.
 //
@@ -13,9 +19,16 @@ type ownedListener struct {
 	net.Listener
 	closed chan struct{}
 	close  func() error
+	failed atomic.Pointer[acceptFailure] // of the last Accept that has returned; nil if that has succeeded
 }
 
-func ownListener(l net.Listener) net.Listener {
+type acceptFailure struct {
+	err      error
+	at       time.Time
+	repeated bool
+}
+
+func ownListener(l net.Listener) *ownedListener {
 	closed := make(chan struct{})
 	return &ownedListener{Listener: l, closed: closed, close: sync.OnceValue(func() error {
 		close(closed)
@@ -42,10 +55,35 @@ func (l *ownedListener) Accept() (net.Conn, error) {
 	}()
 	select {
 	case r := <-accepted:
+		l.record(r.err)
 		return r.conn, r.err
 	case <-l.closed:
 		return nil, net.ErrClosed
 	}
+}
+
+func (l *ownedListener) record(err error) {
+	if err == nil {
+		l.failed.Store(nil)
+		return
+	}
+	l.failed.Store(&acceptFailure{err, time.Now(), l.failed.Load() != nil})
+}
+
+// fault returns why the listener accepts nothing, or nil. A listener that has ended may return any error, so one
+// counts for as long as it recurs. l may be nil.
+func (l *ownedListener) fault() error {
+	if l == nil {
+		return nil
+	}
+	f := l.failed.Load()
+	if f == nil {
+		return nil
+	}
+	if recurs := f.repeated && time.Since(f.at) < acceptRetry; recurs || errors.Is(f.err, net.ErrClosed) {
+		return f.err
+	}
+	return nil
 }
 
 // Close implements net.Listener.

@@ -6,6 +6,7 @@ import (
 	"net"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // sharedPort is a listener whose socket belongs to the program, so that Close does nothing.
@@ -44,4 +45,38 @@ func TestCloseEndsTheAcceptOfAListenerThatIgnoresIt(t *testing.T) {
 			t.Errorf("the peer of a connection that arrived after Close read %v", err)
 		}
 	})
+}
+
+// failingListener returns what it is sent: an error, or for nil a connection.
+type failingListener struct {
+	net.Listener
+	results chan error
+}
+
+func (l failingListener) Accept() (net.Conn, error) { return &net.TCPConn{}, <-l.results }
+
+func TestListenerFault(t *testing.T) {
+	for name, c := range map[string]struct {
+		results []error
+		after   time.Duration
+		want    error
+	}{
+		"it was closed":           {[]error{nil, net.ErrClosed}, time.Hour, net.ErrClosed},
+		"its own error recurs":    {[]error{io.EOF, io.EOF}, time.Second, io.EOF},
+		"one error":               {[]error{io.EOF}, 0, nil},
+		"a connection has come":   {[]error{io.EOF, io.EOF, nil}, 0, nil},
+		"it waits for one, again": {[]error{io.EOF, io.EOF}, acceptRetry, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			results := make(chan error, 1)
+			l := ownListener(failingListener{results: results})
+			for _, result := range c.results {
+				results <- result
+				_, _ = l.Accept()
+			}
+			if time.Sleep(c.after); !errors.Is(l.fault(), c.want) {
+				t.Errorf("%s: got %v, want %v", name, l.fault(), c.want)
+			}
+		})
+	}
 }

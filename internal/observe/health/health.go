@@ -69,6 +69,7 @@ type Facts struct {
 	Probes             map[id.Node]ProbeResult
 	Rehearsals         map[id.Node]ProbeResult // of the credentials that this node does not send yet
 	UndialedBy         id.Node                 // a peer that answers this node, while no node dials this one
+	ListenerFault      error                   // why the program's listener accepts nothing
 	Relayed            []transport.Relayed
 	Degraded           []transport.Degraded
 	UDPFaults          []gossip.UDPFault

@@ -23,6 +23,7 @@ const (
 
 	addressRemedy = "set Hostname and the advertised ports to an address at which the other nodes reach this one, " +
 		`and open or forward those ports; see "Networks", docs/operations/networks.md`
+	listenerRemedy = "keep Config.Listener open until Shutdown; if it has ended, restart the node with a new one"
 	// addressFirstRemedy replaces the remedy of a condition that follows from address_unreachable.
 	addressFirstRemedy = "first make this node reachable at its Hostname, because the other nodes answer on connections that they dial"
 )
@@ -90,7 +91,16 @@ func (f *Facts) self() gossip.Node {
 // intact, so a recovery or a restore would only do harm. The condition is critical only beside a critical consequence.
 func (f *Facts) blameAddress(found []Condition) []Condition {
 	self := f.self()
-	if f.UndialedBy.IsZero() || self.Left { // peers do not probe a node that is leaving
+	blame := Condition{Kind: condition.AddressUnreachable}
+	switch {
+	case f.ListenerFault != nil:
+		blame.Remedy = listenerRemedy
+		blame.Cause = fmt.Errorf("%w: the program's Listener accepts no connections: %w", fault.ErrUnreachable, f.ListenerFault)
+	case !f.UndialedBy.IsZero() && !self.Left: // peers do not probe a node that is leaving
+		blame.Remedy = addressRemedy
+		blame.Cause = fmt.Errorf("%w: other nodes cannot reach this node at its advertised address %s: node %s answers it, but no node connects to it",
+			fault.ErrUnreachable, self.Transport, f.UndialedBy)
+	default:
 		return found
 	}
 	critical := false
@@ -99,9 +109,6 @@ func (f *Facts) blameAddress(found []Condition) []Condition {
 			found[i].Remedy, critical = addressFirstRemedy, critical || c.Severity == condition.Critical
 		}
 	}
-	return append(found, Condition{
-		Kind: condition.AddressUnreachable, Severity: criticalIf(critical), Remedy: addressRemedy,
-		Cause: fmt.Errorf("%w: other nodes cannot reach this node at its advertised address %s: node %s answers it, but no node connects to it",
-			fault.ErrUnreachable, self.Transport, f.UndialedBy),
-	})
+	blame.Severity = criticalIf(critical)
+	return append(found, blame)
 }

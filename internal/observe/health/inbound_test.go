@@ -56,6 +56,7 @@ func TestAdviceOfAnUnreachableNode(t *testing.T) {
 		"no quorum":         {Facts{Nodes: nodes, Groups: []*raftgroup.GroupStatus{{QuorumLost: true}}, UndialedBy: peer}, self.Transport, "recover"},
 		"no consequence":    {Facts{Nodes: nodes, UndialedBy: peer}, "warning address_unreachable", "critical"},
 		"a node that left":  {Facts{Nodes: leaving, NoCatalog: true, UndialedBy: peer}, "no_catalog", condition.AddressUnreachable},
+		"a closed listener": {Facts{Nodes: nodes, ListenerFault: errors.New("mux closed"), UndialedBy: peer}, "mux closed", "Hostname"},
 		"a balancer of TCP": {Facts{UDPFaults: []gossip.UDPFault{{Node: peer}}}, "SinglePort", "critical"},
 		"one address twice": {Facts{
 			NoCatalog: true, GossipConflicts: []gossip.Conflict{{Kind: gossip.SameAddress, Err: errors.New("the same")}},
