@@ -35,6 +35,8 @@ type visit struct {
 	err   error // nil if the handshake has succeeded
 	// timedOut says that the probe's time was up. Any other timeout may be that of a proxy or a TLS callback.
 	timedOut bool
+	// cutShort says that it was up while the greeting was still under way, as on a very slow link.
+	cutShort bool
 }
 
 // step is a part of a visit.
@@ -60,6 +62,8 @@ func (s sighting) judge() (_ presence, cause string) {
 		return running, "it answers gossip, but no call: " + v.err.Error()
 	case v.ended == locating:
 		return inDoubt, "its address does not resolve: " + v.err.Error()
+	case v.cutShort:
+		return inDoubt, "its address accepts connections, but the handshake takes too long"
 	case !v.foundNobody():
 		return inDoubt, v.err.Error()
 	case rpc.IsRejection(s.call) && !rpc.IsOtherProtocol(s.call): // for example behind a relay

@@ -58,6 +58,7 @@ func TestPresence(t *testing.T) {
 		"silence":                    {silentIn(dialing), lost},
 		"silence behind a proxy":     {silentIn(proxying), lost},
 		"an ingress waits":           {silentIn(greeting), lost},
+		"a slow handshake":           {sighting{call: silence, visit: visit{ended: greeting, err: silence, timedOut: true, cutShort: true}}, inDoubt},
 		"an ingress hangs up":        {failedIn(greeting, io.EOF), lost},
 		"an ingress resets":          {failedIn(greeting, syscall.ECONNRESET), lost},
 		"another node":               {failedIn(greeting, transport.ErrWrongNode), lost},

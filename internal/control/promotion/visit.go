@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -50,18 +51,43 @@ func (v visitor) lookUp(ctx context.Context, host string) ([]netip.Addr, error) 
 // connect dials and greets the node, until ctx ends.
 func (v visitor) connect(ctx context.Context, node id.Node, address string) visit {
 	var dialError error
-	err := v.greet(ctx, node, address, func(ctx context.Context) (c net.Conn, _ error) {
-		c, dialError = v.network.Dial(ctx, address)
-		return c, dialError
+	var last *watchedConn
+	err := v.greet(ctx, node, address, func(ctx context.Context) (net.Conn, error) {
+		last = &watchedConn{dialed: time.Now()}
+		if last.Conn, dialError = v.network.Dial(ctx, address); dialError != nil {
+			return nil, dialError
+		}
+		last.opened = time.Now()
+		return last, nil
 	})
 	result := visit{ended: dialing, err: err, timedOut: ctx.Err() != nil}
 	switch _, unresolved := errors.AsType[*net.DNSError](dialError); {
 	case dialError == nil:
-		result.ended = greeting
+		result.ended, result.cutShort = greeting, result.timedOut && last != nil && !last.isSilent()
 	case unresolved:
 		result.ended = locating
 	case !v.network.IsAbout(ctx, address, dialError):
 		result.ended = proxying
 	}
 	return result
+}
+
+// watchedConn tells a server that is silent from one that is far away.
+type watchedConn struct {
+	net.Conn
+	dialed, opened time.Time
+	answered       atomic.Bool
+}
+
+func (c *watchedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > 0 {
+		c.answered.Store(true)
+	}
+	return n, err
+}
+
+// isSilent reports whether nothing has arrived within two round trips. The dial has taken at least one.
+func (c *watchedConn) isSilent() bool {
+	return !c.answered.Load() && time.Since(c.opened) >= 2*c.opened.Sub(c.dialed)
 }

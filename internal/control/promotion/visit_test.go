@@ -1,6 +1,7 @@
 package promotion
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/netip"
@@ -84,6 +85,40 @@ func TestVisit(t *testing.T) {
 			got := visitor{port, greet}.visit(t.Context(), id.Node{}, c.address)
 			if took := time.Since(began); got.err == nil || got.ended != c.ended || got.timedOut != c.timedOut || took != c.takes {
 				t.Errorf("%s: got %+v after %v, want step %d after %v", name, got, took, c.ended, c.takes)
+			}
+		})
+	}
+}
+
+func TestVisitTellsASlowServerFromASilentOne(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		dialTakes time.Duration
+		answers   bool
+		cutShort  bool
+	}{
+		"silent and near":        {},
+		"silent and far":         {dialTakes: probeTime / 4},
+		"too far for an answer":  {dialTakes: probeTime / 2, cutShort: true},
+		"it has begun to answer": {answers: true, cutShort: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			client, server := net.Pipe()
+			port := &oneport.Port{Dialer: func(context.Context, string, string) (net.Conn, error) {
+				time.Sleep(c.dialTakes)
+				return client, nil
+			}}
+			greet := func(ctx context.Context, _ id.Node, _ string, dial func(context.Context) (net.Conn, error)) error {
+				conn, err := dial(ctx)
+				if err == nil && c.answers {
+					go func() { _, _ = server.Write([]byte{1}) }() // Read reports a failure
+					_, err = conn.Read(make([]byte, 1))
+				}
+				<-ctx.Done()
+				return cmp.Or(err, ctx.Err())
+			}
+			if got := (visitor{port, greet}).visit(t.Context(), id.Node{}, "node.test:7"); !got.timedOut || got.cutShort != c.cutShort {
+				t.Errorf("%s: got %+v", name, got)
 			}
 		})
 	}

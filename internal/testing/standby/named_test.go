@@ -111,3 +111,23 @@ func TestNoPromotionWhileTheProgramsProxyIsDown(t *testing.T) {
 		s.refused(1, copycat.PromoteOptions{}, "n0", "may be running", "-other-site-stopped")
 	}, nameNode)
 }
+
+// Over this link a handshake with TLS outlasts the probe, so the primary site is not heard in time.
+func TestNoPromotionBesideADistantPrimary(t *testing.T) {
+	t.Parallel()
+	for _, roundTrip := range []time.Duration{800 * time.Millisecond, 1200 * time.Millisecond} {
+		t.Run(roundTrip.String(), func(t *testing.T) {
+			twoSites(t, 1, func(_ *testing.T, s sites) {
+				s.put(s.open(0, "m"), "k", 1)
+				s.settle()
+				s.SetLatency(0, 1, roundTrip/2)
+				s.Kill(1)
+				s.ok(s.Start(1))
+				s.refused(1, copycat.PromoteOptions{}, "n0")
+				s.loseA()
+				time.Sleep(time.Minute)
+				s.promote(1, copycat.PromoteOptions{})
+			}, nameNode, func(_ int, cfg *copycat.Config) { cfg.ClusterKey = bytes.Repeat([]byte{1}, 32) })
+		})
+	}
+}
