@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -126,6 +127,25 @@ func TestNamedNodeNeedsNoAddressOfItsOwn(t *testing.T) {
 		}
 		if _, err := n.findAddress(); (err == nil) != c.fine {
 			t.Errorf("%s, bound to %q: %v", c.host, c.bind, err)
+		}
+	}
+}
+
+// Debian maps a machine's own name to loopback, while other machines find the proxy in front of the node under it.
+func TestNamedNodeWithPeersElsewhereNeedsAKey(t *testing.T) {
+	t.Parallel()
+	hosts := map[string]string{"db1": "127.0.1.1", "db2": "198.51.100.2", "neighbor": "127.0.0.2"}
+	for peer, isRefused := range map[string]bool{"db2:1": true, "neighbor:1": false} {
+		cfg := (&nodeconfig.Config{Hostname: "db1", BindAddress: "127.0.0.1", SinglePort: true, PeersToContact: []string{peer}}).WithDefaults()
+		n := &Node{config: cfg, log: slog.New(slog.DiscardHandler), ctx: t.Context()}
+		n.env.Lookup = func(_ context.Context, host string) ([]string, error) { return []string{hosts[host]}, nil }
+		own, err := n.findAddress()
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = n.closeWithoutKey(own)
+		if (err != nil) != isRefused || isRefused && !strings.Contains(err.Error(), "copycat keygen") {
+			t.Errorf("with the peer %s: %v", peer, err)
 		}
 	}
 }

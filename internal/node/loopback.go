@@ -20,6 +20,10 @@ func (n *Node) closeWithoutKey(own string) error {
 	if isSimulated := n.env.Network != nil; isSimulated || len(n.config.ClusterKey) > 0 {
 		return nil
 	}
+	// Other machines look a single port's name up for themselves, and may find a proxy where this one finds loopback.
+	if n.config.SinglePort && !n.config.Insecure && n.checkReach(own) != nil {
+		own = ""
+	}
 	if err := n.config.CheckExposure(own); err != nil {
 		return err
 	}
