@@ -19,27 +19,33 @@ func (c *Config) CheckExposure(own string) error {
 	if c.TLS != nil {
 		accept, prefer = security.AcceptKey, security.PreferKey
 	}
-	return fault.Config("%s is not on loopback, and without a ClusterKey anyone who reaches this node could join its cluster. "+
+	return fault.Config("%s, and without a ClusterKey anyone who reaches this node could join its cluster. "+
 		"Give all nodes the same key (-cluster-key-file); \"copycat keygen cluster.key\" creates one. "+
 		"A cluster that runs without a key adds it in three rolling restarts, with SecurityMode %q, %q and %q. "+
 		"To run without a key deliberately, set Insecure (-insecure)", exposed, accept, prefer, security.Strict)
 }
 
-// exposure names a setting through which other machines can reach the node, or returns "".
+// exposure says through which setting other machines may reach the node, or returns "".
 func (c *Config) exposure(own string) string {
 	hostIsLocal := net.ParseIP(own).IsLoopback() || own == "" && c.Hostname == "localhost"
 	switch {
 	case !hostIsLocal:
-		return fmt.Sprintf("Hostname %q", c.Hostname)
+		return fmt.Sprintf("Hostname %q is not on loopback", c.Hostname)
 	case c.BindAddress != "" && !net.ParseIP(c.BindAddress).IsLoopback():
-		return "BindAddress " + c.BindAddress
-	case c.Listener != nil && !listensOnLoopback(c.Listener):
-		return "the address of Listener"
+		return "BindAddress " + c.BindAddress + " is not on loopback"
+	case c.Listener != nil:
+		return listenerExposure(c.Listener.Addr())
 	}
 	return ""
 }
 
-func listensOnLoopback(l net.Listener) bool {
-	address, isTCP := l.Addr().(*net.TCPAddr)
-	return isTCP && address != nil && address.IP.IsLoopback()
+// listenerExposure trusts only a socket's own type of address. Any other may be what the program advertises, or an overlay's.
+func listenerExposure(address net.Addr) string {
+	switch tcp, isTCP := address.(*net.TCPAddr); {
+	case !isTCP || tcp == nil:
+		return fmt.Sprintf("the address of Listener is a %T and not a *net.TCPAddr on loopback", address)
+	case !tcp.IP.IsLoopback():
+		return fmt.Sprintf("the address of Listener, %s, is not on loopback", tcp)
+	}
+	return ""
 }

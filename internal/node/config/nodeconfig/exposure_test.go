@@ -31,6 +31,7 @@ func TestOnlyLoopbackNeedsNoKey(t *testing.T) {
 		"all addresses of IPv6":    {Config{Hostname: "::1", BindAddress: "::"}, "::1", "BindAddress ::"},
 		"listener on all":          {Config{Listener: at("::")}, local, "Listener"},
 		"listener of another kind": {Config{Listener: listenerAt{address: &net.UnixAddr{}}}, local, "Listener"},
+		"listener of its own type": {Config{Listener: listenerAt{address: streamAddress("127.0.0.1:7000")}}, local, "streamAddress and not a *net.TCPAddr"},
 		"listener without address": {Config{Listener: listenerAt{}}, local, "Listener"},
 		"empty key":                {Config{Hostname: public, ClusterKey: []byte{}}, public, "Hostname"},
 		"accept without a key":     {Config{Hostname: public, SecurityMode: security.Accept}, public, `"accept", "prefer"`},

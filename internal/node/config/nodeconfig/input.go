@@ -65,7 +65,7 @@ func (c *Config) CorrectInput() (warnings []Warning) {
 		warn(unitRemedy, "ProposalTimeout is "+c.ProposalTimeout.String())
 	}
 	if c.ClusterKey != nil && len(c.ClusterKey) == 0 {
-		warn("check where the key is read from, or set ClusterKey to nil", "ClusterKey is empty, so gossip is not encrypted and any node can join")
+		warn("check where the key is read from, or set ClusterKey to nil", "ClusterKey is empty, so the node has no key")
 	}
 	if p, _ := c.SecurityMode.Resolve(c.Credentials(), ""); c.SecurityMode.Posture().AcceptsPlain() && !p.AcceptsPlain() {
 		warn("set the ClusterKey or TLS, or clear SecurityMode", fmt.Sprintf("SecurityMode %q has no ClusterKey or TLS to apply to", c.SecurityMode))
