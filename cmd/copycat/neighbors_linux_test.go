@@ -115,6 +115,22 @@ func TestAnotherUserJoinsOnlyOnPurpose(t *testing.T) {
 	serveAs(t, join("keyed", copycat.Config{ClusterKey: make([]byte, 32)}, "-cluster-key", strings.Repeat("0", 64)))
 }
 
+func TestRemoteCommandOfAnotherUserNamesTheCause(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	if _, known := sameuser.Current(); !known {
+		t.Skip("this kernel does not tell who owns a socket")
+	}
+	nobody, dir := asNobody(t)
+	noError(t, nobody("certs", "certs", "a=127.0.0.1").Run())
+	certs := filepath.Join(dir, "certs", "a")
+	address := start(t, &copycat.Config{CopyCatDataDir: t.TempDir(), Profile: copycat.Local, TLS: tlsOf(t, certs)}).Status().CopyCatAddress
+	expect(t, 0, "healthy", "status", "-tls-dir", certs, address)
+	if out, err := nobody("status", "-tls-dir", certs, address).CombinedOutput(); err == nil || !strings.Contains(string(out), "its own user") {
+		t.Errorf("%v, want the cause in:\n%s", err, out)
+	}
+}
+
 // Under Kubernetes' fsGroup, a volume belongs to root and the pod's group. The node may write to it, but not change it.
 func TestVolumeOfRootAndAGroup(t *testing.T) {
 	long.Medium(t)

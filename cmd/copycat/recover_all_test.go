@@ -108,7 +108,7 @@ func TestRecoverAllBesideEmptyNodes(t *testing.T) {
 	o.wipe(o.peer)
 	waiting := subscribe(t, o.nodes[1], o.id)
 	o.stop(0)
-	o.recoverAll([]string{o.dir(0)}, 1, "pass it with -cluster-key-file")
+	o.recoverAll([]string{o.dir(0)}, 1, "pass it with -cluster-key-file", "as the nodes' user")
 	o.recoverAll([]string{o.dir(1)}, 0, "nothing to recover", "NO REPLICA of the catalog")
 	args := []string{"-cluster-key-file", keyFile, o.dir(0)}
 	o.recoverAll(args, 0, "the catalog and 1 structure", "EMPTY NODE", "EMPTY NODE", "NO REPLICA of "+lost.String(),

@@ -81,7 +81,7 @@ func (q *question) checkPeers(p *recoveryPlan) error {
 			}
 			what = fmt.Sprintf("a node may run: %v; if you have confirmed that all nodes are stopped, use -ask none", peer.Cause)
 		case operator.PeerUnidentified:
-			what = "a process answers but was not identified; if the cluster has a key, pass it with -cluster-key-file"
+			what = "a process answers but was not identified; if the cluster has a key, pass it with -cluster-key-file, and otherwise run this as the nodes' user"
 		case operator.PeerUnreachable:
 			what = "node " + peer.NodeID + " is unreachable, but others see it alive; if it has just stopped, retry in a minute"
 		}

@@ -39,7 +39,7 @@ func (p *recoveryPlan) summary() string {
 			fmt.Fprintf(&b, "EMPTY NODE at %s: %s has no replicas, and can keep running.\n", peer.Address, peer.NodeID)
 		case operator.PeerUnidentified:
 			if p.witness == nil || !p.witness.Covers(peer) {
-				fmt.Fprintf(&b, "UNIDENTIFIED process at %s: it may be a node with replicas. To check, pass -cluster-key-file.\n", peer.Address)
+				fmt.Fprintf(&b, "UNIDENTIFIED process at %s: it may be a node with replicas. To check, pass -cluster-key-file, or without a key run this as the nodes' user.\n", peer.Address)
 			}
 		case operator.PeerForeign:
 			fmt.Fprintf(&b, "OTHER CLUSTER at %s: %s will not rejoin by itself, and its data cannot be merged.\n", peer.Address, peer.NodeID)

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"net"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
@@ -58,6 +60,8 @@ func explainRefusal(err error) error {
 		return fmt.Errorf("%w: %w; the node has certificates, so it must verify the one in -tls-dir", errCredentials, err)
 	case untrusted, alert != nil && alert.Op == "remote error":
 		return fmt.Errorf("%w: %w", errCredentials, err)
+	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
+		return fmt.Errorf("%w (the address must be the -port of a node with the same credentials; on loopback, a node without a key admits only its own user)", err)
 	}
 	return fmt.Errorf("%w (the address must be the -port of a node with the same credentials)", err)
 }
