@@ -7,7 +7,7 @@ start_oslo() {
 	{{doc $page "serve -dir a3"}}
 	oslo+=($!)
 }
-{{doc $page "copycat certs"}}
+{{doc $page "copycat keygen"}}
 start_oslo
 {{doc $page "serve -dir b1"}}
 {{doc $page "serve -dir b2"}}
