@@ -203,6 +203,7 @@ func (s *Service) ServeIncarnations(ctx context.Context, from id.Node, request [
 		}
 	}
 	s.Timelines.Hear(from, q.Timeline)
+	s.noteCaller(from)
 	a := incarnations{History: s.Timelines.History(), TakingOver: s.takingOver.Load() || s.Timelines.Promoting()}
 	if d := q.Deleted; d != nil {
 		if err := each(ctx, d.Groups, func(ctx context.Context, g id.Group) error { return s.unregister(ctx, d.Site, g) }); err != nil {

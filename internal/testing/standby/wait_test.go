@@ -188,3 +188,23 @@ func TestPromotedSiteRestartsAlone(t *testing.T) {
 		s.put(s.open(3, "m"), "k", 3)
 	})
 }
+
+// The first site finds the other one stopped, and goes on waiting after its start.
+func TestWaitEndsAsSoonAsTheOtherSiteStarts(t *testing.T) {
+	twoSites(t, 1, func(t *testing.T, s sites) {
+		s.put(s.open(0, "m"), "k", 1)
+		s.settle()
+		for offset := range 4 {
+			s.Stop(0)
+			s.Stop(1)
+			s.startAll(0)
+			time.Sleep(10*time.Second + time.Duration(offset)*60*time.Millisecond)
+			s.startAll(1)
+			began := time.Now()
+			s.put(s.open(0, "m"), "k", 2)
+			if took := time.Since(began); took > 200*time.Millisecond {
+				t.Errorf("the first write took %v", took)
+			}
+		}
+	})
+}
