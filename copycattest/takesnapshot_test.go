@@ -116,11 +116,20 @@ func serveChannels(t *testing.T, cc copycat.CopyCat, provider copycat.SnapshotPr
 	return proposals
 }
 
+// write commits a change without a copy, and unsubscribes.
+func write(t *testing.T, cc copycat.CopyCat, change []byte) {
+	t.Helper()
+	writer := got(copycat.SubscribeToDataStructureWith(t.Context(), cc, tallyID, nil))(t)
+	check(t, writer.Propose(t.Context(), change))
+	check(t, writer.Unsubscribe(t.Context()))
+}
+
 func TestTakeSnapshotNamesEachRefusal(t *testing.T) {
 	long.Medium(t)
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		type noted struct{ Note string }
 		ctx := t.Context()
+		write(t, c.Node(0), []byte("{}")) // so that the structure is not of the TypedMachine's kind
 		got(copycat.TypedMachine[struct{}, struct{}, bool]{
 			Apply: func(*struct{}, struct{}, copycat.Commit) bool { return true },
 		}.Subscribe(ctx, c.Node(0), tallyID))(t)
@@ -140,8 +149,7 @@ func TestTakeSnapshotNamesEachRefusal(t *testing.T) {
 
 func TestTakeSnapshotAwaitsASubscriptionThatIsOpening(t *testing.T) {
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
-		sub, _ := addCapped(t, c.Node(0), 100, 1)
-		check(t, sub.Unsubscribe(t.Context()))
+		write(t, c.Node(0), []byte("1"))
 		c.SlowDisk(0, 200*time.Millisecond)
 		c.SlowDisk(1, 200*time.Millisecond)
 		serveChannels(t, c.Node(2), copycat.AllowEmpty(func() ([]byte, error) { return []byte("state"), nil }))

@@ -184,7 +184,7 @@ func newSlowSpare(t *testing.T, size int, slow func(io.Reader) io.Reader, more .
 	w.Born(w.s, 3, raftgroup.Options{SnapshotEntries: 100})
 	t.Cleanup(w.StopAll)
 	state := []byte(strings.Repeat("x", size) + "\n")
-	w.first = subscribe(t, w.Nodes[0], raftgroup.SubscriptionConfig{Structure: w.s, Provider: func() ([]byte, error) { return state, nil }})
+	w.first = subscribe(t, w.Nodes[0], raftgroup.SubscriptionConfig{Structure: w.s, AllowEmpty: true, Provider: func() ([]byte, error) { return state, nil }})
 	w.first.propose("a", 150)
 	w.Wait(time.Minute, "a snapshot", func() bool { return w.Nodes[0].Host.Groups()[0].Snapshot.Index > 0 })
 	return w
@@ -304,7 +304,7 @@ func TestSnapshotsAndExpiryWhileProposalsSwing(t *testing.T) {
 				s := c.Born(rig.Structure(1), 3, raftgroup.Options{SnapshotEntries: 100})
 				defer c.StopAll()
 				var fails atomic.Bool
-				cfg := raftgroup.SubscriptionConfig{Structure: s, Join: true, Provider: func() ([]byte, error) {
+				cfg := raftgroup.SubscriptionConfig{Structure: s, Join: true, AllowEmpty: true, Provider: func() ([]byte, error) {
 					if fails.Swap(false) {
 						return nil, errors.New("a test says so")
 					}

@@ -24,7 +24,7 @@ func TestMakerSlowerThanAnyTimeout(t *testing.T) {
 		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 10})
 		var made atomic.Int64
 		j := newJournal(t)
-		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
+		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, AllowEmpty: true, Provider: func() ([]byte, error) {
 			if j.count() > 0 { // not the base
 				made.Add(1)
 				time.Sleep(takes) // a large state, and a slow disk
