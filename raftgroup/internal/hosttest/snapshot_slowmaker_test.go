@@ -125,7 +125,7 @@ func TestPacedMakerIsNotLate(t *testing.T) {
 // providing subscribes with a provider whose bytes mean nothing, and returns what proposes n changes.
 func providing(t *testing.T, node *rig.Node, s id.Structure, provider func() ([]byte, error)) (propose func(n int)) {
 	t.Helper()
-	sub, err := node.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: provider})
+	sub, err := node.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: provider, AllowEmpty: true})
 	if err != nil {
 		t.Fatal(err)
 	}
