@@ -31,14 +31,18 @@ const (
 
 // AwaitGrowth precedes HandOver. It gives the groups that this node leads a moment to get the voters that they are about
 // to have, because they could not go on without this node before that. It moves and removes no vote.
-func (h *Host) AwaitGrowth() {
+// answering counts the other voting nodes that answer now, since gossip still lists those that have just stopped.
+func (h *Host) AwaitGrowth(answering func(context.Context) int) {
 	ctx, cancel := h.env.Tasks.Within(h.env.Ctx, growthLimit)
 	defer cancel()
 	h.env.ForgetNodes() // a node may have joined since the last tick
 	for _, g := range h.registry.replicas() {
 		for mayGrow(g.SharedStatus()) {
-			if grows, _ := replica.Ask(ctx, g, replica.IsGrowing{}); !grows || h.env.Sleep(ctx, 5*handOverPoll) != nil {
+			if grows, _ := replica.Ask(ctx, g, replica.IsGrowing{}); !grows {
 				break
+			}
+			if answering(ctx) < planner.FewVoters-1 || h.env.Sleep(ctx, 5*handOverPoll) != nil {
+				return
 			}
 		}
 	}
