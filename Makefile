@@ -29,4 +29,4 @@ bench-check:
 	go run ./bench check
 
 generate:
-	pb/generate.sh
+	.ci/generate

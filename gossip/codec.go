@@ -5,8 +5,8 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/copycat-replication/copycat/gossip/gossippb"
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/pb/gossippb"
 )
 
 // Every message starts with the major version of the format and its kind; the

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/copycat-replication/copycat/gossip/gossippb"
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/pb/gossippb"
 	"github.com/hashicorp/memberlist"
 	"pgregory.net/rapid"
 )

@@ -3,8 +3,8 @@ package gossip
 import (
 	"fmt"
 
+	"github.com/copycat-replication/copycat/gossip/gossippb"
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/pb/gossippb"
 	"github.com/copycat-replication/copycat/security"
 	"github.com/hashicorp/memberlist"
 )

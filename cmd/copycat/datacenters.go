@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/text/suggest"
-	"github.com/copycat-replication/copycat/placement"
 )
 
 // checkDataCenters refuses an alteration that names a data center without a node, or allows none with a voting node.

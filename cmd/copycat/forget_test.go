@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 

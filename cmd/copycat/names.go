@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"

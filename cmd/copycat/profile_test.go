@@ -19,7 +19,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
-	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 // expectProfile checks that data is a whole gzip stream, and has a name in its string table.

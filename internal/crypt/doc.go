@@ -3,7 +3,7 @@ package crypt
 // The formats of encrypted data:
 //
 // Encryption belongs to level 2. Entry kind 17 sets or rotates a structure's key, and kind 18 says that a replica has
-// dropped its data under older keys (pb/grouppb/keys.proto). A key's record is its 32-bit ID, the structure's 16-byte
+// dropped its data under older keys (internal/grouppb/keys.proto). A key's record is its 32-bit ID, the structure's 16-byte
 // salt and a 16-byte check value. internal/crypt/key.go defines the cipher and the subkeys.
 //
 //   - Batch, with flag 2: The usual header and lengths, the ciphertext of all payloads, the tag, a random nonce and the

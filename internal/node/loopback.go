@@ -9,7 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/sys/sameuser"
 	"github.com/copycat-replication/copycat/internal/sys/vnet"
-	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 const otherUserRemedy = "nodes of different users need a ClusterKey (copycat keygen)"

@@ -9,8 +9,8 @@ import (
 	"testing/iotest"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
-	"github.com/copycat-replication/copycat/transport"
 )
 
 // TestEngineHearsOfAFullQueue: where too much waits for a node, the engine is told that there

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/copycat-replication/copycat/pb/grouppb"
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/internal/placement"
 )
 
 // Options are replicated with the group: every replica decides by the same ones.

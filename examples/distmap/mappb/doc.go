@@ -1,3 +1,3 @@
 // Package mappb holds the messages of the distributed hashmap, generated from
-// map.proto by pb/generate.sh.
+// map.proto by .ci/generate.
 package mappb

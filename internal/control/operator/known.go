@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/catalog"
 )
 
 // Fact is what the catalog says of a structure, by one account of it: that of a

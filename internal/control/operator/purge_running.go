@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/raftgroup"

@@ -3,8 +3,8 @@ package operator
 import (
 	"slices"
 
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 

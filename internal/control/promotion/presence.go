@@ -7,7 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/sys/errno"
-	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 // presence is the verdict on a node of another site. Of two verdicts on one node, the greater one counts.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 func TestPresence(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
-	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 // unusable is a node of another site that takes no calls, but runs or may run.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/copycat-replication/copycat/catalog"
-	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/internal/catalog"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 // witness is a voting node's answer to a node that waits for the other site.

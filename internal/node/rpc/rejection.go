@@ -6,7 +6,7 @@ import (
 	"errors"
 	"net"
 
-	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 // IsRejection reports whether either side has refused the other's key or certificate.

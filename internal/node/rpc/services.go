@@ -9,7 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
-	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 // The answer of MethodService starts with one of these bytes. The first release answers with another.

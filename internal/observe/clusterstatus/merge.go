@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/text/reason"
-	"github.com/copycat-replication/copycat/placement"
 )
 
 // merger indexes a survey by node.

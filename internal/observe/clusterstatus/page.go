@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/placement"
 )
 
 // PageStatus is status.json: the cluster's status, and what the page derives from it.

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/placement"
 )
 
 const defaultLimit, maxLimit = 50, 1000

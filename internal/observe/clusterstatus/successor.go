@@ -3,7 +3,7 @@ package clusterstatus
 import (
 	"slices"
 
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/placement"
 )
 
 // HasSuccessor reports whether the node is down, and one of nodes runs in its place and can take its votes: the same

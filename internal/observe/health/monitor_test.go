@@ -11,7 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
-	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 func TestConditionsKeepTheirStartAndWaitOutGrace(t *testing.T) {

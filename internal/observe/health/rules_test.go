@@ -9,7 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 

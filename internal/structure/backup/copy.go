@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/structure/backupfile"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/fault"
 )
 

@@ -23,8 +23,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/catalog"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 )
 

@@ -15,10 +15,10 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
-	"github.com/copycat-replication/copycat/pb/grouppb"
 )
 
 func subscribeList(t testing.TB, cc copycat.CopyCat, s *copycat.ID) *nodetest.List {

@@ -54,7 +54,7 @@ func TestGoDocUsesStandardTerms(t *testing.T) {
 }
 
 // layers are public packages that a node wires together and a program need not import.
-var layers = []string{"catalog", "gossip", "placement", "raftgroup", "snapshot", "transport", "wal"}
+var layers = []string{"internal/catalog", "gossip", "internal/placement", "raftgroup", "snapshot", "internal/transport", "wal"}
 
 // shownComments returns the comments of a file that go doc prints.
 func shownComments(file *ast.File) []*ast.CommentGroup {

@@ -25,7 +25,7 @@ type source struct {
 // benchmarks, the commands and what is generated.
 func library(t *testing.T) []source {
 	t.Helper()
-	all := sources(t, "examples", "bench", "cmd", "pb", "raftgroup/internal/fixture", "internal/testing/stress")
+	all := sources(t, "examples", "bench", "cmd", "internal/grouppb", "internal/catalog/catalogpb", "gossip/gossippb", "raftgroup/internal/fixture", "internal/testing/stress")
 	return slices.DeleteFunc(all, func(s source) bool { return ast.IsGenerated(s.file) })
 }
 

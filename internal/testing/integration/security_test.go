@@ -21,8 +21,8 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/creds/pki"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/security"
-	"github.com/copycat-replication/copycat/transport"
 )
 
 var firstKey, secondKey = strings.Repeat("1a", 32), strings.Repeat("2b", 32)

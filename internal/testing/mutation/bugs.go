@@ -127,12 +127,12 @@ var bugs = slices.Concat([]bug{
 	{
 		name: "let two creators of one ID both start",
 		why:  "a second Create of an ID that lives succeeds too",
-		edits: []edit{{"catalog/machine.go", `	case lives:
+		edits: []edit{{"internal/catalog/machine.go", `	case lives:
 		m.abandon(c.token)
 		return Exists
 `, `	case lives:
 `}},
-		units: []string{"catalog"}, rigs: []string{"catalog"}, sim: true,
+		units: []string{"internal/catalog"}, rigs: []string{"internal/catalog"}, sim: true,
 	},
 	{
 		name:  "count what was sent as written",

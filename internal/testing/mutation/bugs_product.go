@@ -41,8 +41,8 @@ var productBugs = []bug{
 	{
 		name:  "voter list: seal the list",
 		why:   "release 0.10 drops the list, and the deferred voter is then never created",
-		edits: []edit{{"catalog/deferred.go", `g.Options.VoterDataCenters = nil`, ``}},
-		units: []string{"catalog"}, test: "TestSealHoldsWithoutTheList",
+		edits: []edit{{"internal/catalog/deferred.go", `g.Options.VoterDataCenters = nil`, ``}},
+		units: []string{"internal/catalog"}, test: "TestSealHoldsWithoutTheList",
 	},
 	{
 		name:  "voter list: demote the leader without StayJoint",

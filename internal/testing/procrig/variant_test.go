@@ -45,7 +45,7 @@ var (
 	minor = &variant{edits: []overlay.Edit{
 		{File: "wal/format.go", Old: "formatMinor = 0", New: "formatMinor = 1"},
 		{File: "snapshot/format.go", Old: "minorVersion = 0", New: "minorVersion = 1"},
-		{File: "transport/record.go", Old: "versionMinor = 5", New: "versionMinor = 6"},
+		{File: "internal/transport/record.go", Old: "versionMinor = 5", New: "versionMinor = 6"},
 		{File: "raftgroup/internal/hostenv/config.go", Old: "import (", New: `import (
 	"os"`},
 		{File: "raftgroup/internal/hostenv/config.go", Old: "c.SessionTimeout = cmp.Or(c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))", New: `if d, err := time.ParseDuration(os.Getenv("` + sessionVariable + `")); err == nil {
@@ -63,7 +63,7 @@ var (
 	// major is the next major version of what nodes say to one another. Its
 	// files are those of the present one.
 	major = &variant{edits: []overlay.Edit{
-		{File: "transport/record.go", Old: "versionMajor = 1", New: "versionMajor = 2"},
+		{File: "internal/transport/record.go", Old: "versionMajor = 1", New: "versionMajor = 2"},
 		{File: "gossip/codec.go", Old: "formatVersion = 1", New: "formatVersion = 2"},
 		{File: "internal/node/listen.go", Old: "const protocolVersion = 1", New: "const protocolVersion = 2"},
 	}}

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 

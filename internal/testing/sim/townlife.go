@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/internal/catalog"
 )
 
 // The programs of a town: each structure has one to three homes, nodes on which

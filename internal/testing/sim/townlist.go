@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 

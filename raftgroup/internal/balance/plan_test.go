@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/testing/long"
-	"github.com/copycat-replication/copycat/placement"
 )
 
 // model is a cluster in which all nodes decide at once. The first voter of a group leads.

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 )
 
 // Encode returns the vote's log record.

@@ -3,7 +3,7 @@ package grouplog
 import (
 	"fmt"
 
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 )
 

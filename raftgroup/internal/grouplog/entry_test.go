@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 )
 
 func TestBatchRoundTrip(t *testing.T) {

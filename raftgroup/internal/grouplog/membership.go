@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 )
 
 // Intent is a ReplicaID that was given out for a node and is not yet a member.

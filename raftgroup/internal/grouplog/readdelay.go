@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 )
 
 // nonceN is a nonce of its own for each number.

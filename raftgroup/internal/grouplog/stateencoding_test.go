@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 )
 
 func TestDecodeState(t *testing.T) {

@@ -3,7 +3,7 @@ package grouplog
 import (
 	"testing"
 
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 )
 
 func TestAnnounce(t *testing.T) {

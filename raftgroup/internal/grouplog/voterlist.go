@@ -1,6 +1,6 @@
 package grouplog
 
-import "github.com/copycat-replication/copycat/pb/grouppb"
+import "github.com/copycat-replication/copycat/internal/grouppb"
 
 // voterListLevel is the feature level of Options.VoterDataCenters.
 //

@@ -3,7 +3,7 @@ package lease
 import (
 	"time"
 
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 )
 
 // Silences says since when, on the local clock, sessions have had no keep-alive acknowledged.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/placement"
 )
 
 // followList moves a vote to a listed data center that has fewer voters than the plan gives it. It comes after all

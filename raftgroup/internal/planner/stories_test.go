@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 

@@ -3,7 +3,7 @@ package snapkeeper
 import (
 	"testing"
 
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
 )
 

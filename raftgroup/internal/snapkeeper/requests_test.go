@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/copycat-replication/copycat/pb/grouppb"
+	"github.com/copycat-replication/copycat/internal/grouppb"
 )
 
 func (s *script) send() []Action { return s.requests.Send(&s.keeper, 1, Turn{}, s.end().Index, s.now) }

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/copycat-replication/copycat/catalog"
+	"github.com/copycat-replication/copycat/internal/catalog"
 )
 
 // UnknownName stands for the structure of a replica of which not even that is left.

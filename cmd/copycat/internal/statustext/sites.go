@@ -2,7 +2,7 @@ package statustext
 
 import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/placement"
 )
 
 // otherSite returns the other data center if the voting nodes are in two, of which this node's is one. Otherwise it returns "".

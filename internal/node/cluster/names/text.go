@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/catalog"
 )
 
 // idPattern matches a structure's or node's ID, with an incarnation or a name that follows it.

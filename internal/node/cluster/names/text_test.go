@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/copycat-replication/copycat/catalog"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/catalog"
 )
 
 func TestMessagesForPeople(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
-	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 // Running begins to check whether a node runs, for an operation that is safe only if the node is lost. The returned

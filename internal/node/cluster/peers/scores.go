@@ -3,7 +3,7 @@ package peers
 import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/placement"
 )
 
 // Scores says how much a structure prefers each node's data center. Its preferred data center has the highest score,

@@ -23,8 +23,8 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
+	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
-	"github.com/copycat-replication/copycat/placement"
 )
 
 // longAgo is Peer.Down for an outage whose beginning an earlier release has not recorded.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
-	"github.com/copycat-replication/copycat/placement"
+	"github.com/copycat-replication/copycat/internal/placement"
 )
 
 // recordFormerSites keeps Identity.FormerSites current. Once a lost site has returned beside a new standby, nothing

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/transport"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 // Each RPC of the engine and the catalog ends with a stamp of the caller's timeline. All those requests are protobuf

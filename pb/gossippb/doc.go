@@ -1,5 +1,0 @@
-// Package gossippb holds the messages of the gossip layer, generated from gossip.proto by pb/generate.sh.
-// It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
-//
-// Package gossip says what they mean.
-package gossippb
