@@ -78,6 +78,7 @@ func TestBypassesAreFound(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "planted.go", `package planted
 		const next = base.V4
 		func gated()      { if h.Upgraded(base.V3) { h.Require(ctx, base.V3) } }
+		func tried()      { if h.TryUpgrade(ctx, base.V6, "") { h.ProposeAs(ctx, base.V6, command) } }
 		func earlier()    { h.Require(ctx, base.V2) }
 		func direct()     { h.ProposeAs(ctx, base.V3, command) }
 		func lowerGate()  { if h.Upgraded(base.V3) { h.Require(ctx, base.V4) } }
@@ -92,7 +93,7 @@ func TestBypassesAreFound(t *testing.T) {
 	}
 }
 
-// bypasses returns the functions, constants and variables that use a gatedName which they do not pass to Upgraded.
+// bypasses returns the functions, constants and variables that use a gatedName which they do not pass to Upgraded or TryUpgrade.
 func bypasses(file *ast.File) (names []string) {
 	for _, decl := range file.Decls {
 		if f, ok := decl.(*ast.FuncDecl); ok && f.Body != nil && usesUngated(f.Body) {
@@ -118,6 +119,9 @@ func usesUngated[Node ast.Node](root Node) bool {
 		}
 		if call, ok := n.(*ast.CallExpr); ok && lastName(call.Fun) == "Upgraded" && len(call.Args) == 1 {
 			asked = append(asked, lastName(call.Args[0]))
+		}
+		if call, ok := n.(*ast.CallExpr); ok && lastName(call.Fun) == "TryUpgrade" && len(call.Args) == 3 {
+			asked = append(asked, lastName(call.Args[1]))
 		}
 	}
 	return slices.ContainsFunc(used, func(name string) bool { return !slices.Contains(asked, name) })

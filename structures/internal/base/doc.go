@@ -14,6 +14,10 @@
 // newest version of the commands in it, so a structure that uses nothing new stays readable by older builds.
 // Version 4 differs only in that a map's or a value's command may carry a value over 1 MiB ([LargeApplier]).
 //
+// Version 6 brings safer defaults to structures that already exist. A machine cannot see the feature level, so it
+// keeps a flag, which the first command of version 6 sets. The write that needs the new default proposes that command
+// once [Handle.TryUpgrade] allows it. Until then, the machine's behaviour and digests are those of older builds.
+//
 // # Numbers
 //
 // A number that callers see must not repeat after a restore, a recovery or a re-creation. A machine's

@@ -50,7 +50,9 @@ const (
 	V2
 	V3
 	V4
-	newestVersion = V4 // that this build reads
+	_ // level 5 has changed no ready-made structure
+	V6
+	newestVersion = V6 // that this build reads
 )
 
 // In returns the format of the kind's commands that need a version.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/mirror"
-	"github.com/copycat-replication/copycat/internal/fault/cause"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/observe/metrics"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
@@ -25,11 +24,12 @@ type Handle[R any] struct{ handle }
 // that they lead to, again in every package that names it. So only proposing is generic.
 type handle struct {
 	*Replica
-	name     string
-	ended    chan struct{} // closed when supervise returns
-	offering offering
-	required atomic.Uint32     // a feature level that the structure is known to have
-	contents *metrics.Contents // that list it, or nil
+	name         string
+	ended        chan struct{} // closed when supervise returns
+	offering     offering
+	required     atomic.Uint32             // a feature level that the structure is known to have
+	blockedUntil atomic.Pointer[time.Time] // TryUpgrade raises nothing before this time
+	contents     *metrics.Contents         // that list it, or nil
 }
 
 // Open subscribes an empty machine to the named structure, which it creates if the name is new, and waits
@@ -155,32 +155,6 @@ func (h *Handle[R]) result(answer any, err error) (none R, _ error) {
 		return *result, nil
 	}
 	return none, fmt.Errorf("%w: %w", structures.ErrOutcomeUnknown, h.Err()) // the replica stopped before the command
-}
-
-// Require raises the structure's feature level to that of a format version.
-func (h *handle) Require(ctx context.Context, version byte) error {
-	return h.RequireFor(ctx, version, "a call or an option of the structure")
-}
-
-// RequireFor is Require with the name of the feature, for the log.
-func (h *handle) RequireFor(ctx context.Context, version byte, feature string) error {
-	if h.required.Load() >= uint32(version) {
-		return nil
-	}
-	if err := h.sub.RequireFeatureLevel(cause.With(ctx, feature), uint32(version)); err != nil {
-		return cmp.Or(h.Err(), err)
-	}
-	h.required.Store(uint32(version))
-	return nil
-}
-
-// Upgraded reports whether a format version would neither lock out a running node nor end the rollback of an open
-// upgrade. Behaviour that the caller has not asked for must wait for that.
-func (h *handle) Upgraded(version byte) bool {
-	if sub, own := h.sub.(*copycat.Subscription); own && !node.PassesGate(sub, copycat.NamedID(h.name), uint32(version)) {
-		return false
-	}
-	return h.sub.AvailableFeatureLevel() >= uint32(version)
 }
 
 func (h *handle) propose(ctx context.Context, session copycat.SessionID, version byte, l Limit, command Message) (answer any, err error) {

@@ -58,10 +58,10 @@ func (s *Service) Announce() {
 	s.Peers.Gossip().SetUpgrade(publish(s.Dir.Identity().Upgrade, watching))
 }
 
-// FinalLevel returns the level up to which structures may be raised automatically. It does not block.
+// FinalLevel returns the level up to which structures may be raised automatically. Writes call it, so it must be cheap.
 func (s *Service) FinalLevel() uint32 {
 	r := s.Dir.Identity().Upgrade
-	if r.Final < s.Level { // a node that has just joined has not stored the cluster's yet
+	if r.Final <= Ungated { // a node that has just joined has not stored the cluster's yet
 		r = merge(r, s.Peers.Gossip().Nodes())
 	}
 	return r.Final
