@@ -19,14 +19,14 @@
 //   - internal/snapfiles, liveness, clustertime, lease, hostenv and sched are services that the groups of a node share.
 //   - internal/grouplog defines what a group's log means, and internal/readdelay when an entry becomes
 //     visible. internal/wire and raftcodec encode messages.
-//   - [api] declares the types and errors that this package exports as aliases. internal/position has the content of a Position.
+//   - [api] declares the types and errors that all of them share. internal/position has the content of a Position.
 //
 // Tests of whole hosts are in internal/hosttest.
 //
 // # Where to look
 //
-//   - Exported names of the internal packages: commit.go, errors.go, features.go, succession.go, group.go, options.go,
-//     readdelay.go, session.go, subscription.go, subscription_reads.go, types.go.
+//   - Exported names of the internal packages: features.go, group.go, options.go,
+//     readdelay.go, session.go, subscription.go, subscription_reads.go.
 //   - The host and its lists: config.go, host.go, host_registry.go, host_subscribers.go, host_stored.go, host_callbacks.go.
 //   - Creating and joining: host_birth.go, host_join.go, host_joiner.go.
 //   - Removal and recovery: host_offline.go, host_deletion.go, host_vacate.go, host_stopped.go,

@@ -32,9 +32,6 @@ const exportBuffer = 64 << 10
 // exportStall is how long a node may take to refuse an export before it is asked last.
 const exportStall = 2 * time.Second
 
-// ExportInfo describes an exported structure. See [api.ExportInfo].
-type ExportInfo = api.ExportInfo
-
 // ErrMalformedExport means that an export stream contradicts itself.
 var ErrMalformedExport = export.ErrMalformed
 

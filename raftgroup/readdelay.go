@@ -1,13 +1,5 @@
 package raftgroup
 
-import "github.com/copycat-replication/copycat/raftgroup/api"
-
-// MaxReadDelay bounds Options.ReadDelay.
-const MaxReadDelay = api.MaxReadDelay
-
-// ShortDelay describes a read delay that is too short for a node. See [api.ShortDelay].
-type ShortDelay = api.ShortDelay
-
 // ReadCounts returns how many read barriers under a read delay used a cached ReadIndex result, and how many
 // needed a round trip.
 func (s *Subscription) ReadCounts() (local, remote uint64) { return s.inner().Reads().ReadCounts() }

@@ -11,9 +11,6 @@ import (
 // ErrForeignPosition means that a Position is not part of a structure's history.
 var ErrForeignPosition = position.ErrForeignPosition
 
-// Progress is told which calls a state machine does not get. See [api.Progress] and SubscriptionConfig.
-type Progress = api.Progress
-
 // CheckHistory returns ErrForeignPosition unless p is of the same cluster, structure and incarnation as own.
 func CheckHistory(p, own Position) error {
 	return position.CheckHistory(position.PartsOf(p), position.PartsOf(own))

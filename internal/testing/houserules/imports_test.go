@@ -68,19 +68,19 @@ var allowed = map[string][]string{
 	"raftgroup/internal/wire":          {"../grouplog", "internal/grouppb", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/replica":       {"internal/crypt/...", "internal/fault", "internal/grouppb", "raftgroup/api", "raftgroup/internal/...", "snapshot", "wal"},
 	"raftgroup":                        {"internal/grouppb", "internal/placement", "raftgroup/...", "snapshot", "wal"},
-	"internal/catalog":                 {"internal/catalog/catalogpb", "internal/grouppb", "internal/placement", "raftgroup"},
+	"internal/catalog":                 {"internal/catalog/catalogpb", "internal/grouppb", "internal/placement", "raftgroup", "raftgroup/api"},
 
 	// The parts of a node. None imports package node, which wires them.
 	"internal/node/rpc":           {"internal/fault", "internal/transport"},
-	"internal/node/disk":          {"internal/vfs", "raftgroup", "security", "snapshot", "wal"},
+	"internal/node/disk":          {"internal/vfs", "raftgroup", "raftgroup/api", "security", "snapshot", "wal"},
 	"internal/node/config":        {"gossip", "internal/fault", "internal/node/creds/pki", "internal/node/disk/datadir", "internal/vfs", "security"},
 	"internal/node/creds":         {"internal/fault", "internal/node/config/...", "internal/node/disk/datadir", "internal/vfs", "security"},
 	"internal/control/nodestatus": {"internal/catalog", "internal/fault", "internal/observe/clusterstatus", "internal/observe/condition", "raftgroup", "raftgroup/api"},
-	"internal/node/cluster":       {"internal/catalog", "gossip", "internal/control/nodestatus", "internal/fault", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/node/rpc", "internal/observe/clusterstatus", "internal/structure/shardset", "internal/placement", "raftgroup", "internal/transport", "wal"},
+	"internal/node/cluster":       {"internal/catalog", "gossip", "internal/control/nodestatus", "internal/fault", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/node/rpc", "internal/observe/clusterstatus", "internal/structure/shardset", "internal/placement", "raftgroup", "raftgroup/api", "internal/transport", "wal"},
 	"internal/observe":            {"internal/catalog", "gossip", "internal/fault", "internal/fault/ending", "internal/node/cluster/...", "internal/node/config/nodeconfig", "internal/node/creds/certs", "internal/node/disk/datadir", "internal/node/rpc", "internal/placement", "raftgroup", "raftgroup/api", "security", "internal/transport", "wal"},
 	"internal/structure":          {"internal/catalog", "internal/control/nodestatus", "internal/crypt/...", "internal/fault/...", "internal/node/cluster/...", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/vfs", "raftgroup", "raftgroup/api", "snapshot", "wal"},
 	"internal/control":            {"internal/catalog", "gossip", "internal/control/nodestatus", "internal/crypt", "internal/fault", "internal/node/cluster/...", "internal/node/config/nodeconfig", "internal/node/disk/datadir", "internal/node/rpc", "internal/observe/clusterstatus", "internal/observe/condition", "internal/structure/backup", "internal/structure/backupfile", "internal/structure/lifecycle", "internal/structure/shardset", "internal/vfs", "internal/placement", "raftgroup", "raftgroup/api", "snapshot", "internal/transport", "wal"},
-	"internal/node":               {"internal/catalog", "gossip", "internal/control/...", "internal/fault/...", "internal/node/...", "internal/observe/...", "internal/structure/...", "internal/vfs", "raftgroup", "security", "internal/transport", "wal"},
+	"internal/node":               {"internal/catalog", "gossip", "internal/control/...", "internal/fault/...", "internal/node/...", "internal/observe/...", "internal/structure/...", "internal/vfs", "raftgroup", "raftgroup/api", "security", "internal/transport", "wal"},
 
 	// The public API, and what is built on it. The structures do not import one another, except that a sharded store is made of maps.
 	".":                   {"internal/catalog", "gossip", "internal/control/nodestatus", "internal/fault/...", "internal/node/...", "internal/observe/clusterstatus", "internal/observe/condition", "internal/observe/health", "internal/structure/...", "internal/vfs", "raftgroup", "raftgroup/api", "security", "wal"},
@@ -89,14 +89,14 @@ var allowed = map[string][]string{
 	"structures/sharded":  {"internal/control/inquiry", "internal/control/mirror", "internal/crypt/...", "internal/node", "internal/structure/kvpb", "internal/structure/shardedpb", "internal/structure/shardset", "structures", "structures/internal/...", "structures/kv"},
 	"admin":               {"internal/node", "internal/observe/clusterstatus"},
 	"copycatprom":         {"internal/observe/exposition"},
-	"archive":             {"internal/catalog", "internal/fault", "internal/node", "internal/node/cluster/archiving", "internal/node/config/...", "internal/structure/...", "internal/vfs", "internal/grouppb", "raftgroup", "wal"},
+	"archive":             {"internal/catalog", "internal/fault", "internal/node", "internal/node/cluster/archiving", "internal/node/config/...", "internal/structure/...", "internal/vfs", "internal/grouppb", "raftgroup", "raftgroup/api", "wal"},
 	"archive/s3":          {"archive"},
 	"hashiraft":           {},
-	"copycattest":         {"internal/node", "internal/testing/virtual", "raftgroup"},
+	"copycattest":         {"internal/node", "internal/testing/virtual", "raftgroup", "raftgroup/api"},
 
 	// Rigs may import anything. The simulator covers the engine only, and the other two also drive released builds.
 	"internal/testing":         {"./..."},
-	"internal/testing/sim":     {"internal/catalog", "internal/testing/history/...", "internal/testing/memfs", "internal/vfs", "internal/grouppb", "internal/placement", "raftgroup", "snapshot", "wal"},
+	"internal/testing/sim":     {"internal/catalog", "internal/testing/history/...", "internal/testing/memfs", "internal/vfs", "internal/grouppb", "internal/placement", "raftgroup", "raftgroup/api", "snapshot", "wal"},
 	"internal/testing/procrig": {"internal/testing/history", "internal/testing/netproxy", "internal/testing/timed"},
 	"internal/testing/compat":  {"structures/..."},
 }
