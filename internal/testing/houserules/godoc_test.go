@@ -15,6 +15,12 @@ import (
 
 func isInternal(path string) bool { return slices.Contains(strings.Split(path, "/"), "internal") }
 
+// isEngine reports whether a package is a part of the engine, which programs do not import.
+func isEngine(path string) bool {
+	top, _, _ := strings.Cut(strings.TrimPrefix(path, module+"/"), "/")
+	return slices.Contains(layers, top)
+}
+
 // publicSources parses the packages that users import, except the generated ones.
 func publicSources(t *testing.T) []source {
 	t.Helper()
@@ -68,10 +74,14 @@ func methodLinks(name string, typ types.Type) (links []string) {
 func importPath(s source) string { return strings.TrimSuffix(module+"/"+s.pkg, "/.") }
 
 // TestGoDocShowsAllThatUsersReach: an internal or unexported type that has exported fields or methods
-// is not aliased, embedded, the underlying type of an exported type, or part of an exported signature.
+// is not aliased, embedded, the underlying type of an exported type, or part of an exported signature. The rule
+// covers the packages outside the engine, and the members of each engine type that they lead to.
 func TestGoDocShowsAllThatUsersReach(t *testing.T) {
 	t.Parallel()
 	for _, pkg := range publicPackages(t) {
+		if isEngine(pkg.Path()) {
+			continue
+		}
 		for _, name := range pkg.Scope().Names() {
 			if obj := pkg.Scope().Lookup(name); obj.Exported() {
 				for _, hidden := range hiddenBehind(obj) {
@@ -116,13 +126,27 @@ func publicPackages(t *testing.T) (pkgs []*types.Package) {
 // hiddenBehind lists the undocumented types and fields that users reach through an exported declaration.
 func hiddenBehind(obj types.Object) []string {
 	var r reach
-	named, ok := obj.Type().(*types.Named)
-	if !ok || named.Obj() != obj {
+	if named, ok := obj.Type().(*types.Named); ok && named.Obj() == obj {
+		r.visitMembers(named)
+	} else {
 		r.visit(obj.Type())
-		return r.hidden
 	}
+	return r.hidden
+}
+
+// reach walks types as far as a user can.
+type reach struct {
+	hidden  []string
+	entered []*types.Named
+}
+
+func (r *reach) visitMembers(named *types.Named) {
+	if slices.Contains(r.entered, named) {
+		return
+	}
+	r.entered = append(r.entered, named)
 	// A functional option is opaque: users can neither write one nor call it.
-	if _, isFunc := named.Underlying().(*types.Signature); !isFunc || !strings.HasSuffix(obj.Name(), "Option") {
+	if _, isFunc := named.Underlying().(*types.Signature); !isFunc || !strings.HasSuffix(named.Obj().Name(), "Option") {
 		r.visit(named.Underlying())
 	}
 	for m := range named.Methods() {
@@ -130,23 +154,17 @@ func hiddenBehind(obj types.Object) []string {
 			r.visit(m.Type())
 		}
 	}
-	return r.hidden
 }
-
-// fileSystem is an argument of packages wal and snapshot. Users can neither obtain nor implement one.
-const fileSystem = module + "/internal/vfs.FS"
-
-// reach walks types as far as a user can.
-type reach struct{ hidden []string }
 
 func (r *reach) visit(typ types.Type) {
 	switch typ := types.Unalias(typ).(type) {
 	case *types.Named:
-		if typ.String() == fileSystem {
-			return
-		}
-		if obj := typ.Obj(); obj.Pkg() != nil && (!obj.Exported() || isInternal(obj.Pkg().Path())) && hasExportedMembers(typ) {
+		switch obj := typ.Obj(); {
+		case obj.Pkg() == nil:
+		case (!obj.Exported() || isInternal(obj.Pkg().Path())) && hasExportedMembers(typ):
 			r.hidden = append(r.hidden, typ.String())
+		case isEngine(obj.Pkg().Path()):
+			r.visitMembers(typ)
 		}
 		for arg := range typ.TypeArgs().Types() {
 			r.visit(arg)
