@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func (c virtualCluster) export(node int) (*raftgroup.Export, error) {
@@ -55,7 +56,7 @@ func TestBackupRefusesAStaleReplica(t *testing.T) {
 		c.isolate(stale)
 		c.propose(sub, "acknowledged")
 		_, err := c.export(stale)
-		c.expect(err, raftgroup.ErrNotLeader)
+		c.expect(err, engine.ErrNotLeader)
 		c.Net.Heal()
 		x, err := c.export(stale)
 		c.expect(err, nil)

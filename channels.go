@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/structure/channels"
 	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Channels is a subscription with channels, whose reader confirms what it has applied. CopyCat therefore knows when
@@ -53,9 +54,9 @@ var errChannelsHidden = fmt.Errorf("%w: SubscribeToDataStructureWith needs a nod
 // Under [AllowStale], it is [Channels.Read] that waits for the stored copy.
 // The error is errors.ErrUnsupported if cc is a mock, or a wrapper that replaces the state machine in Subscribe.
 func SubscribeToDataStructureWith(ctx context.Context, cc CopyCat, id *ID, provider SnapshotProvider, opts ...SubscribeOption) (*Channels, error) {
-	local := channels.NewCopy(raftgroup.Provider(provider))
+	local := channels.NewCopy(engine.Provider(provider))
 	req := newSubscribeRequest(ctx, local.Machine())
-	req.forChannels, req.config.AllowEmpty = true, channels.AllowsEmpty(raftgroup.Provider(provider))
+	req.forChannels, req.config.AllowEmpty = true, channels.AllowsEmpty(engine.Provider(provider))
 	if err := req.configure(opts); err != nil {
 		return nil, fmt.Errorf("structure %s: %w", id, err)
 	}

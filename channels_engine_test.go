@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/structure/channels"
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // A whole node keeps the log for a reader that is a little behind, so this test runs on engines that keep none.
@@ -18,7 +18,7 @@ func TestChannelsProposeSucceedsInsideASnapshot(t *testing.T) {
 	inVirtualCluster(t, 10, func(t *testing.T, c virtualCluster) {
 		other := c.subscribe(0, new(wordList))
 		local := channels.NewCopy(func() ([]byte, error) { return nil, io.ErrUnexpectedEOF })
-		sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: c.id, Machine: local.Machine()})
+		sub, err := c.Nodes[0].Host.Subscribe(engine.SubscriptionConfig{Structure: c.id, Machine: local.Machine()})
 		c.expect(err, nil)
 		ch, err := new(channels.Handles).Start(channels.Config{
 			Node: t.Context(), Log: slog.New(slog.DiscardHandler), Explain: func(err error) error { return err },

@@ -3,7 +3,7 @@ package copycat
 import (
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Position identifies one call to a state machine: the cluster, the structure and its incarnation, the
@@ -23,7 +23,7 @@ import (
 //   - [github.com/copycat-replication/copycat/raftgroup/api.Position.UnmarshalText]
 //   - [github.com/copycat-replication/copycat/raftgroup/api.Position.MarshalBinary]
 //   - [github.com/copycat-replication/copycat/raftgroup/api.Position.UnmarshalBinary]
-type Position = raftgroup.Position
+type Position = engine.Position
 
 // Commit is the context of one call to a state machine. It is the same on every replica.
 //
@@ -37,7 +37,7 @@ type Position = raftgroup.Position
 //
 //   - [github.com/copycat-replication/copycat/raftgroup/api.Commit.Serial] is like First, but never repeats after
 //     a restore or a recovery. Use it as a fencing token.
-type Commit = raftgroup.Commit
+type Commit = engine.Commit
 
 // CommitApplier is a StateMachine that needs the time, proposer or position of its changes.
 type CommitApplier interface {
@@ -48,21 +48,21 @@ type CommitApplier interface {
 // SessionID identifies a session within its structure. Every subscription proposes through a session.
 // Later sessions have greater IDs. Zero means none.
 // See [github.com/copycat-replication/copycat/raftgroup/api.SessionID].
-type SessionID = raftgroup.SessionID
+type SessionID = engine.SessionID
 
 // SessionChange says what happened to a session.
 // It is an alias of [github.com/copycat-replication/copycat/raftgroup/api.SessionChange], with the method
 // [github.com/copycat-replication/copycat/raftgroup/api.SessionChange.String].
-type SessionChange = raftgroup.SessionChange
+type SessionChange = engine.SessionChange
 
 // A session opens once and ends once, as closed or as expired.
 const (
 	// SessionOpened precedes the session's first change.
-	SessionOpened = raftgroup.SessionOpened
+	SessionOpened = engine.SessionOpened
 	// SessionClosed means that the session's node ended it, usually by Unsubscribe.
-	SessionClosed = raftgroup.SessionClosed
+	SessionClosed = engine.SessionClosed
 	// SessionExpired means that it timed out, its node restarted, or the structure was rebuilt.
-	SessionExpired = raftgroup.SessionExpired
+	SessionExpired = engine.SessionExpired
 )
 
 // SessionObserver is a StateMachine that tracks sessions, for example to release a dead owner's lock.
@@ -112,7 +112,7 @@ type Digester interface {
 // Epoch is the part of a structure's history that follows a restore, a recovery or a re-creation. Its field
 // Floor is greater than all numbers of earlier histories. See
 // [github.com/copycat-replication/copycat/raftgroup/api.Epoch].
-type Epoch = raftgroup.Epoch
+type Epoch = engine.Epoch
 
 // EpochObserver is a StateMachine whose own counters live on in other systems, such as fencing tokens or
 // revisions. After a restore, a recovery or a re-creation, Commit.First repeats numbers of the lost history.

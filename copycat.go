@@ -53,7 +53,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/structure/channels"
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // ID names a data structure: a ULID, printed as 26 characters. It is an alias of [id.Structure], with the methods
@@ -109,7 +109,7 @@ type SnapshotProvider func() ([]byte, error)
 // Pass the result to the call that subscribes. Another function around it hides the declaration.
 // A [StateMachine] makes the same declaration by implementing [StateSizer].
 func AllowEmpty(provider SnapshotProvider) SnapshotProvider {
-	return SnapshotProvider(channels.AllowEmpty(raftgroup.Provider(provider)))
+	return SnapshotProvider(channels.AllowEmpty(engine.Provider(provider)))
 }
 
 // SnapshotConsumer is CopyCat's function that returns the snapshot to load. A nil on the commit channel means:

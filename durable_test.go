@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // durableList is a wordList whose words and position outlive its subscription.
@@ -155,7 +156,7 @@ func TestForeignPosition(t *testing.T) {
 				c.Tune = func(cfg *raftgroup.Config) { cfg.Cluster = func() id.Cluster { return other.cluster } }
 				time.Sleep(time.Second)
 				c.StartAll()
-				genesis := c.Genesis(c.id, 1, raftgroup.Options{})
+				genesis := c.Genesis(c.id, 1, engine.Options{})
 				c.expect(c.Nodes[0].Host.Prepare(genesis), nil)
 				c.expect(c.Nodes[0].Host.StartPrepared(context.Background(), genesis.Token, id.Incarnation{Birth: other.birth}), nil)
 				if other.changes > 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -18,20 +19,20 @@ import (
 // structure, Proposal the bytes as they were proposed, which belong to whoever receives
 // the error, and Err the cause, which errors.Is finds.
 // See [github.com/copycat-replication/copycat/raftgroup/api.ProposalError].
-type ProposalError = raftgroup.ProposalError
+type ProposalError = engine.ProposalError
 
 // Causes of a ProposalError.
 var (
 	// ErrProposalTooLarge: above Config.MaxProposalBytes; it was not proposed.
-	ErrProposalTooLarge = raftgroup.ErrProposalTooLarge
+	ErrProposalTooLarge = engine.ErrProposalTooLarge
 	// ErrNilProposal: a nil was proposed.
-	ErrNilProposal = raftgroup.ErrNilProposal
+	ErrNilProposal = engine.ErrNilProposal
 	// ErrProposalExpired: Config.ProposalTimeout passed; it was not committed and will not be.
-	ErrProposalExpired = raftgroup.ErrProposalExpired
+	ErrProposalExpired = engine.ErrProposalExpired
 	// ErrNeverCommitted: it was not committed and will not be.
-	ErrNeverCommitted = raftgroup.ErrNeverCommitted
+	ErrNeverCommitted = engine.ErrNeverCommitted
 	// ErrOutcomeUnknown: it may have been committed, or may yet be.
-	ErrOutcomeUnknown = raftgroup.ErrOutcomeUnknown
+	ErrOutcomeUnknown = engine.ErrOutcomeUnknown
 )
 
 // Errors of backup and restore.
@@ -54,76 +55,76 @@ var (
 	// cannot have a copy there. The text says why.
 	ErrNoStandby = raftgroup.ErrNoStandby
 	// ErrProvider: the snapshot provider failed or panicked.
-	ErrProvider = raftgroup.ErrProvider
+	ErrProvider = engine.ErrProvider
 	// ErrProviderSlow: the snapshot provider has not returned for 30 s, or has kept the reader of Channels waiting for 10 s.
-	ErrProviderSlow = raftgroup.ErrProviderSlow
+	ErrProviderSlow = engine.ErrProviderSlow
 	// ErrBaseTooLarge: what the first subscription's provider returned is too
 	// large (above 32 MiB) to start a data structure with.
-	ErrBaseTooLarge = raftgroup.ErrBaseTooLarge
+	ErrBaseTooLarge = engine.ErrBaseTooLarge
 	// ErrNoProvider: a subscription needs a snapshot provider, or a state machine. A program that keeps no
 	// copy passes a nil provider to SubscribeToDataStructureWith.
-	ErrNoProvider = raftgroup.ErrNoProvider
+	ErrNoProvider = engine.ErrNoProvider
 	// ErrSlowConsumer: the commit channel is full and has not been read for 10 s, or
 	// the SnapshotConsumer has not been called for so long after a nil was sent, or a
 	// StateMachine has not returned, or Channels.Applied is overdue. It is said once each time.
 	// It also reports a nil that was confirmed without a call of Channels.Snapshot.
-	ErrSlowConsumer = raftgroup.ErrSlowConsumer
+	ErrSlowConsumer = engine.ErrSlowConsumer
 	// ErrSurplusApplied: Channels.Applied was called with no receive left to confirm. The call was ignored.
 	ErrSurplusApplied = channels.ErrSurplusApplied
 	// ErrNoSnapshotDue: the SnapshotConsumer or Channels.Snapshot was called before a nil was received,
 	// or twice for one.
-	ErrNoSnapshotDue = raftgroup.ErrNoSnapshotDue
+	ErrNoSnapshotDue = engine.ErrNoSnapshotDue
 	// ErrStateMachine: a StateMachine panicked, which ended its subscription, or could
 	// not capture or restore its state, which is tried again.
-	ErrStateMachine = raftgroup.ErrStateMachine
+	ErrStateMachine = engine.ErrStateMachine
 	// ErrNoResult: a change that Propose waited for is committed, and the StateMachine here
 	// has nothing to say of it: it got the change as a part of a snapshot, or not at all.
-	ErrNoResult = raftgroup.ErrNoResult
+	ErrNoResult = engine.ErrNoResult
 	// ErrSessionEnded: the group took this node for dead and ended the
 	// subscription's session; a new one is opened.
-	ErrSessionEnded = raftgroup.ErrSessionEnded
+	ErrSessionEnded = engine.ErrSessionEnded
 	// ErrUpgradeRequired: a state machine needs a feature that a member of its structure's group is
 	// too old for. The error is an *UpgradeError.
-	ErrUpgradeRequired = raftgroup.ErrUpgradeRequired
+	ErrUpgradeRequired = engine.ErrUpgradeRequired
 	// ErrClockSkew: this node's clock disagrees with the other nodes' clocks. It is only the cause of a Condition.
 	ErrClockSkew = fault.ErrClockSkew
 	// ErrReadDelayTooShort: the round trip from this node to a structure's leader is too long for its
 	// WithReadDelay. It is only the cause of a Condition: reads still succeed.
 	ErrReadDelayTooShort = fault.ErrReadDelayTooShort
 	// ErrTooManySessions: the structure has as many subscriptions as it may have.
-	ErrTooManySessions = raftgroup.ErrTooManySessions
+	ErrTooManySessions = engine.ErrTooManySessions
 	// ErrDeleted: the data structure was deleted.
-	ErrDeleted = raftgroup.ErrDeleted
+	ErrDeleted = engine.ErrDeleted
 	// ErrRebuilt: Promote or copycat recover rebuilt the structure from one replica, after its
 	// quorum was lost, or a promotion has abandoned it. What this subscription has delivered last may not be part
 	// of it any more: subscribe again, and load.
-	ErrRebuilt = raftgroup.ErrRebuilt
+	ErrRebuilt = engine.ErrRebuilt
 	// ErrHistoryConflict: this node's replica contradicts its group, because a disk has lost synced
 	// writes or was restored from an image. The subscription has ended, and what it delivered may not be part
 	// of the structure any more: subscribe again, and load. The replica is quarantined with its data.
-	ErrHistoryConflict = raftgroup.ErrHistoryConflict
+	ErrHistoryConflict = engine.ErrHistoryConflict
 	// ErrOtherLife: the catalog was rebuilt, and knows another incarnation of the structure
 	// than this node's replica. Without a leader, the subscription goes on waiting
 	// for one; an operator decides, see docs/operations/recovery.md.
-	ErrOtherLife = raftgroup.ErrOtherLife
+	ErrOtherLife = engine.ErrOtherLife
 	// ErrUndelivered: the subscription ended before all of its own committed
 	// changes were delivered to it: the structure was deleted or rebuilt, or this
 	// node's disk failed. They stand in the order. After a deletion, it is also about the
 	// changes of others.
-	ErrUndelivered = raftgroup.ErrUndelivered
+	ErrUndelivered = engine.ErrUndelivered
 	// ErrUnknownStructure: there is no data structure of that ID.
 	ErrUnknownStructure = catalog.ErrUnknown
 	// ErrExists: there is a data structure of that ID.
 	ErrExists = catalog.ErrExists
 	// ErrInvalidOptions: an option of a structure is out of bounds, or options
 	// contradict one another; the text says which.
-	ErrInvalidOptions = raftgroup.ErrInvalidOptions
+	ErrInvalidOptions = engine.ErrInvalidOptions
 	// ErrReplicaStopped: this node's replica stopped; the cause is wrapped. A *ProposalError wraps it, too.
-	ErrReplicaStopped = raftgroup.ErrGroupFailed
+	ErrReplicaStopped = engine.ErrGroupFailed
 	// ErrLeaving: the node is leaving the cluster, or has.
-	ErrLeaving = raftgroup.ErrLeaving
+	ErrLeaving = engine.ErrLeaving
 	// ErrClosed: the subscription or the node has ended.
-	ErrClosed = raftgroup.ErrClosed
+	ErrClosed = engine.ErrClosed
 )
 
 // Errors of NewCopyCat, of the node, and of finding or creating data structures.
@@ -133,7 +134,7 @@ var (
 	// ErrMalformedID: not the text of an ID.
 	ErrMalformedID = id.ErrMalformed
 	// ErrMalformedPosition: the bytes or text are not an encoded Position.
-	ErrMalformedPosition = raftgroup.ErrMalformedPosition
+	ErrMalformedPosition = engine.ErrMalformedPosition
 	// ErrDataDir: the data directory cannot be used.
 	ErrDataDir = datadir.ErrUnusable
 	// ErrLocked: another node uses the data directory, of another process or of this one.
@@ -197,7 +198,7 @@ var (
 var ErrForeignPosition = raftgroup.ErrForeignPosition
 
 // ErrDiverged means that copies of a structure had different digests at the same log position.
-var ErrDiverged = raftgroup.ErrDiverged
+var ErrDiverged = engine.ErrDiverged
 
 // DivergenceError is ErrDiverged with the node IDs concerned. The subscription continues.
 //
@@ -209,7 +210,7 @@ var ErrDiverged = raftgroup.ErrDiverged
 //   - SnapshotDisputed says that the adopted snapshot came from one of the copies that disagree.
 //
 // See [github.com/copycat-replication/copycat/raftgroup/api.DivergenceError].
-type DivergenceError = raftgroup.DivergenceError
+type DivergenceError = engine.DivergenceError
 
 // ErrDuplicateNode says that another running process has this node's ID, because one of the two
 // data directories is a copy of the other. NewCopyCat returns it for a copy whose original
@@ -219,4 +220,4 @@ var ErrDuplicateNode = gossip.ErrDuplicateNode
 // UpgradeError is ErrUpgradeRequired with the nodes that block a feature. Nodes lists the IDs of the
 // structure's members that run an older version, and Unknown those that are down with no known version.
 // See [github.com/copycat-replication/copycat/raftgroup/api.UpgradeError].
-type UpgradeError = raftgroup.UpgradeError
+type UpgradeError = engine.UpgradeError

@@ -7,42 +7,42 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // EventKind says what an Event is about.
 // It is an alias of [github.com/copycat-replication/copycat/raftgroup/api.EventKind], with the method
 // [github.com/copycat-replication/copycat/raftgroup/api.EventKind.String].
-type EventKind = raftgroup.EventKind
+type EventKind = engine.EventKind
 
 // The kinds of events.
 const (
 	// EventLeaderChanged: a structure has another leader (Event.Node), or, after a
 	// time in which this node knew none, the same one again. A new replica here also reports its first leader.
 	// A node that restarts does not report the leader that it finds.
-	EventLeaderChanged = raftgroup.EventLeaderChanged
+	EventLeaderChanged = engine.EventLeaderChanged
 	// EventReplicaLost: the leader, which is on this node, gives up the replica
 	// on Event.Node, which is gone; it is to be replaced.
-	EventReplicaLost = raftgroup.EventReplicaLost
+	EventReplicaLost = engine.EventReplicaLost
 	// EventReplicaReplaced: a replica on Event.ByNode has taken the place of the
 	// one on Event.Node. Told on the leader's node.
-	EventReplicaReplaced = raftgroup.EventReplicaReplaced
+	EventReplicaReplaced = engine.EventReplicaReplaced
 	// EventQuorumLost: the replica here has known no leader for several election
 	// time-outs. As far as it can see, nothing is committed.
-	EventQuorumLost = raftgroup.EventQuorumLost
+	EventQuorumLost = engine.EventQuorumLost
 	// EventQuorumRegained: there is a leader again (Event.Node). A replica that has taken the place of the
 	// one that lost it tells of EventLeaderChanged alone: so either one ends an alarm. Neither comes if the replica here
 	// stops or is removed meanwhile: look at DataStructureStatus before an alarm is raised again.
-	EventQuorumRegained = raftgroup.EventQuorumRegained
+	EventQuorumRegained = engine.EventQuorumRegained
 )
 
 // Events about other nodes, for an EventSubscription that has asked with WithNodes. Event.Structure is zero.
 // They are hints from gossip: nodes may disagree, and a quick restart may pass unnoticed.
 const (
 	// EventNodeJoined: Event.Node is new, or is back.
-	EventNodeJoined = raftgroup.EventNodeJoined
+	EventNodeJoined = engine.EventNodeJoined
 	// EventNodeDown: Event.Node has stopped answering, or has left.
-	EventNodeDown = raftgroup.EventNodeDown
+	EventNodeDown = engine.EventNodeDown
 )
 
 // Event is something that happened to a data structure, as this node's replica
@@ -137,7 +137,7 @@ func (b *eventBus) add(buffer int) *EventSubscription {
 }
 
 // tell publishes an event of the node; it must not block.
-func (b *eventBus) tell(e raftgroup.Event, nodeName string) {
+func (b *eventBus) tell(e engine.Event, nodeName string) {
 	out := Event{
 		Kind: e.Kind, Structure: e.Group.Structure, Incarnation: e.Group.Incarnation, At: e.At,
 		Catalog: e.Group.Structure == catalog.ID, NodeName: nodeName,

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestEventsAreDroppedAndCounted has nobody read: the newest events stay.
@@ -15,7 +15,7 @@ func TestEventsAreDroppedAndCounted(t *testing.T) {
 	var b eventBus
 	s := b.add(3)
 	for i := range 10 {
-		b.tell(raftgroup.Event{Kind: EventLeaderChanged, At: time.Unix(int64(i), 0)}, "")
+		b.tell(engine.Event{Kind: EventLeaderChanged, At: time.Unix(int64(i), 0)}, "")
 	}
 	if s.Dropped() != 7 {
 		t.Errorf("%d dropped of 10, with room for 3", s.Dropped())
@@ -32,7 +32,7 @@ func TestEventsAreDroppedAndCounted(t *testing.T) {
 	if _, ok := <-s.C; ok {
 		t.Error("something after the end")
 	}
-	b.tell(raftgroup.Event{}, "")
+	b.tell(engine.Event{}, "")
 	if _, ok := <-b.add(1).C; ok {
 		t.Error("something from a node that has ended")
 	}
@@ -48,7 +48,7 @@ func TestEventsBuffer(t *testing.T) {
 		if cap(s.C) != c.get {
 			t.Errorf("%d asked for: %d", c.ask, cap(s.C))
 		}
-		b.tell(raftgroup.Event{Kind: raftgroup.EventLeaderChanged}, "")
+		b.tell(engine.Event{Kind: engine.EventLeaderChanged}, "")
 		s.Close()
 		s.Close()
 		if _, ok := <-s.C; !ok {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func (c virtualCluster) listen(node, retain int) (*Subscription, *Feed[string], *Listener[string]) {
@@ -175,7 +176,7 @@ func TestFeedMisuse(t *testing.T) {
 		}
 		_, err := NewFeed[string](1).Listen(c.ctx())
 		c.expect(err, ErrInvalidOptions)
-		c.id = c.Born(rig.Structure(2), 1, raftgroup.Options{})
+		c.id = c.Born(rig.Structure(2), 1, engine.Options{})
 		c.hearError(used.ListenAfter(c.subscribe(0, &wordList{}).Position()), ErrForeignPosition)
 		_, silent, _ := c.listen(0, 1)
 		c.hearError(silent.ListenAfter(sub.Position()), ErrForeignPosition)

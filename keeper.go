@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/structure/keeper"
 	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Keeper holds the current result of the open function of [KeepOpen]. It is safe for concurrent use.
@@ -114,7 +115,7 @@ func (v view) bound() *api {
 }
 
 // subscribe makes every subscription, with channels or with a state machine.
-func (a *api) subscribe(ctx context.Context, s *ID, cfg raftgroup.SubscriptionConfig, creation raftgroup.OptionsChange) (*raftgroup.Subscription, error) {
+func (a *api) subscribe(ctx context.Context, s *ID, cfg engine.SubscriptionConfig, creation engine.OptionsChange) (*raftgroup.Subscription, error) {
 	subscribe := a.structures.Subscribe
 	if a.rules.existing || a.rules.opening.MustExist() {
 		subscribe = a.structures.SubscribeExisting

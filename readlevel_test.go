@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestBoundedStaleness(t *testing.T) {
@@ -55,7 +55,7 @@ func TestReadYourWritesOnAnotherNode(t *testing.T) {
 		c.isolate(far)
 		c.expect(reader.Read(c.ctx(), written), nil)
 
-		c.id = c.Born(rig.Structure(2), 1, raftgroup.Options{})
+		c.id = c.Born(rig.Structure(2), 1, engine.Options{})
 		c.expect(c.subscribe(0, &wordList{}).Read(c.ctx(), written), ErrForeignPosition)
 	})
 }

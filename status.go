@@ -10,7 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/observe/health"
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Status is what a node knows of itself, of the others, and of its replicas.
@@ -218,7 +218,7 @@ type Options struct {
 	VoterDataCenters      []string      // in the order of preference; empty: no list
 }
 
-func publicOptions(o raftgroup.Options) Options {
+func publicOptions(o engine.Options) Options {
 	return Options{
 		Voters: int(o.Voters), DataCenters: int(o.DataCenters), LearnersPerDataCenter: int(o.LearnersPerDataCenter),
 		PinnedDataCenters: slices.Clone(o.PinnedDataCenters), PreferredDataCenter: o.PreferredDataCenter,
@@ -281,7 +281,7 @@ func (a *api) nodeStatuses() (all []NodeStatus) {
 	return all
 }
 
-func (a *api) structureStatuses(groups []raftgroup.GroupStatus) (all []StructureStatus) {
+func (a *api) structureStatuses(groups []engine.GroupStatus) (all []StructureStatus) {
 	where := byNodeID(a.nodeStatuses())
 	for _, g := range groups {
 		all = append(all, a.describe(&g, where))
@@ -297,7 +297,7 @@ func byNodeID(nodes []NodeStatus) map[string]NodeStatus {
 	return where
 }
 
-func (a *api) describe(g *raftgroup.GroupStatus, where map[string]NodeStatus) StructureStatus {
+func (a *api) describe(g *engine.GroupStatus, where map[string]NodeStatus) StructureStatus {
 	s, pair := structureStatus(*g, where), a.node.Pair()
 	s.StandbyLag, s.NoStandby = pair.Lag(g, time.Now()), pair.ObstacleFor(g, a.node.Host())
 	s.Backlog = a.node.Host().Backlog(g)
@@ -306,7 +306,7 @@ func (a *api) describe(g *raftgroup.GroupStatus, where map[string]NodeStatus) St
 	return s
 }
 
-func structureStatus(g raftgroup.GroupStatus, where map[string]NodeStatus) StructureStatus {
+func structureStatus(g engine.GroupStatus, where map[string]NodeStatus) StructureStatus {
 	s := StructureStatus{
 		ID: g.Group.Structure, Incarnation: g.Group.Incarnation, Catalog: g.Group.Structure == catalog.ID,
 		ReplicaID: uint64(g.Replica), Role: string(g.Role), Interactive: g.Subscriptions > 0, Quiet: g.Quiet, Deleted: g.Deleted,
@@ -326,7 +326,7 @@ func structureStatus(g raftgroup.GroupStatus, where map[string]NodeStatus) Struc
 }
 
 // memberStatuses lists the members of a group, with what gossip says of their nodes.
-func memberStatuses(g raftgroup.GroupStatus, where map[string]NodeStatus) []MemberStatus {
+func memberStatuses(g engine.GroupStatus, where map[string]NodeStatus) []MemberStatus {
 	all, now := make([]MemberStatus, 0, len(g.Voters)+len(g.Learners)), time.Now()
 	for _, member := range clusterstatus.Members(&g) {
 		if _, learns := g.Learners[member.Replica]; !learns && !member.Voter { // it is outgoing

@@ -13,7 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/observe/health"
 	"github.com/copycat-replication/copycat/internal/testing/golden"
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestStatusGolden pins the way from the engine's status to the public one, and on to the control protocol.
@@ -39,13 +39,13 @@ func TestStatusGolden(t *testing.T) {
 		show("wire, empty", wireStatus(Status{}, nil))
 
 		a, b, c, d := id.Node{1}, id.Node{2}, id.Node{3}, id.Node{4}
-		g, now := golden.Filled[raftgroup.GroupStatus](), time.Now()
+		g, now := golden.Filled[engine.GroupStatus](), time.Now()
 		g.Voters, g.Learners, g.Outgoing = map[id.Replica]id.Node{3: c, 1: a}, map[id.Replica]id.Node{2: b}, map[id.Replica]id.Node{1: a, 2: b, 4: d}
 		g.Leader, g.LeaderNode, g.Commit, g.Applied, g.Match = 1, a, 10, 7, map[id.Replica]uint64{1: 12, 2: 4, 4: 1}
-		g.Missing = map[id.Replica]raftgroup.Missing{2: {Since: now.Add(-time.Minute), GiveUp: now.Add(1500 * time.Millisecond)}, 3: {Since: now, Lost: true, Fate: "Fate"}}
+		g.Missing = map[id.Replica]engine.Missing{2: {Since: now.Add(-time.Minute), GiveUp: now.Add(1500 * time.Millisecond)}, 3: {Since: now, Lost: true, Fate: "Fate"}}
 		nodes := []NodeStatus{{NodeID: a.String(), NodeName: "a", DataCenter: "oslo", Alive: true}, {NodeID: b.String(), NodeName: "b", DataCenter: "rome"}}
 		groups := golden.Flags(g)
-		groups["all"], groups["empty"] = g, raftgroup.GroupStatus{}
+		groups["all"], groups["empty"] = g, engine.GroupStatus{}
 		for _, name := range slices.Sorted(maps.Keys(groups)) {
 			s := Status{Nodes: nodes, Structures: []StructureStatus{structureStatus(groups[name], byNodeID(nodes))}}
 			show("public, "+name, s.Structures[0])

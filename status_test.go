@@ -3,7 +3,7 @@ package copycat
 import (
 	"testing"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestJointIsShown: what the engine knows of a change of the voters reaches programs and the command.
@@ -11,7 +11,7 @@ import (
 func TestJointIsShown(t *testing.T) {
 	t.Parallel()
 	for _, joint := range []bool{false, true} {
-		s := structureStatus(raftgroup.GroupStatus{Joint: joint}, nil)
+		s := structureStatus(engine.GroupStatus{Joint: joint}, nil)
 		told := wireStatus(Status{Structures: []StructureStatus{s}}, nil).Structures[0]
 		if s.Joint != joint || told.Joint != joint {
 			t.Errorf("joint %t: Status says %t, and the command is told %t", joint, s.Joint, told.Joint)

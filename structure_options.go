@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // AllocationOption is an option of a data structure: for AllocateNewDataStructure
@@ -16,7 +16,7 @@ type AllocationOption func(*allocation) error
 
 // allocation collects options.
 type allocation struct {
-	change      raftgroup.OptionsChange
+	change      engine.OptionsChange
 	dataCenters int // WithDataCenterReplicas; 0: not given
 }
 
@@ -35,7 +35,7 @@ func WithDataCenterReplicas(n int) AllocationOption {
 			return invalidOption("WithDataCenterReplicas(%d): must be 1 to %d", n, maxDataCenters)
 		}
 		a.dataCenters = n
-		a.set(raftgroup.OptionDataCenters, func(o *raftgroup.Options) { o.DataCenters = uint32(n) })
+		a.set(engine.OptionDataCenters, func(o *engine.Options) { o.DataCenters = uint32(n) })
 		return nil
 	}
 }
@@ -50,7 +50,7 @@ func WithVoters(n int) AllocationOption {
 		if n < 1 || n > maxDataCenters || n%2 == 0 {
 			return invalidOption("WithVoters(%d): must be odd, 1 to %d", n, maxDataCenters)
 		}
-		a.set(raftgroup.OptionVoters, func(o *raftgroup.Options) { o.Voters = uint32(n) })
+		a.set(engine.OptionVoters, func(o *engine.Options) { o.Voters = uint32(n) })
 		return nil
 	}
 }
@@ -63,7 +63,7 @@ func WithLearnersPerDataCenter(n int) AllocationOption {
 		if n < 0 || n > maxLearners {
 			return invalidOption("WithLearnersPerDataCenter(%d): must be 0 to %d", n, maxLearners)
 		}
-		a.set(raftgroup.OptionLearnersPerDataCenter, func(o *raftgroup.Options) { o.LearnersPerDataCenter = uint32(n) })
+		a.set(engine.OptionLearnersPerDataCenter, func(o *engine.Options) { o.LearnersPerDataCenter = uint32(n) })
 		return nil
 	}
 }
@@ -78,7 +78,7 @@ const maxLearners = 16
 func WithPinnedDataCenters(names ...string) AllocationOption {
 	names = slices.Clone(names)
 	return func(a *allocation) error {
-		a.set(raftgroup.OptionPinnedDataCenters, func(o *raftgroup.Options) { o.PinnedDataCenters = names })
+		a.set(engine.OptionPinnedDataCenters, func(o *engine.Options) { o.PinnedDataCenters = names })
 		return nil
 	}
 }
@@ -88,7 +88,7 @@ func WithPinnedDataCenters(names ...string) AllocationOption {
 // Empty: the cluster's primary data center ([SetPrimaryDataCenter]), or else anywhere.
 func WithPreferredDataCenter(name string) AllocationOption {
 	return func(a *allocation) error {
-		a.set(raftgroup.OptionPreferredDataCenter, func(o *raftgroup.Options) { o.PreferredDataCenter = name })
+		a.set(engine.OptionPreferredDataCenter, func(o *engine.Options) { o.PreferredDataCenter = name })
 		return nil
 	}
 }
@@ -110,7 +110,7 @@ func WithPreferredDataCenter(name string) AllocationOption {
 func WithVoterDataCenters(names ...string) AllocationOption {
 	names = slices.Clone(names)
 	return func(a *allocation) error {
-		a.set(raftgroup.OptionVoterDataCenters, func(o *raftgroup.Options) { o.VoterDataCenters = names })
+		a.set(engine.OptionVoterDataCenters, func(o *engine.Options) { o.VoterDataCenters = names })
 		return nil
 	}
 }
@@ -127,10 +127,10 @@ func WithVoterDataCenters(names ...string) AllocationOption {
 // node is older. Altering a structure fails only while an older node has one of its replicas.
 func WithReadDelay(d time.Duration) AllocationOption {
 	return func(a *allocation) error {
-		if d < 0 || d > raftgroup.MaxReadDelay {
-			return invalidOption("WithReadDelay(%s): must be 0 to %s", d, raftgroup.MaxReadDelay)
+		if d < 0 || d > engine.MaxReadDelay {
+			return invalidOption("WithReadDelay(%s): must be 0 to %s", d, engine.MaxReadDelay)
 		}
-		a.set(raftgroup.OptionReadDelay, func(o *raftgroup.Options) { o.ReadDelay = d })
+		a.set(engine.OptionReadDelay, func(o *engine.Options) { o.ReadDelay = d })
 		return nil
 	}
 }
@@ -139,7 +139,7 @@ func WithReadDelay(d time.Duration) AllocationOption {
 // nothing. It is false if one of opts is invalid.
 func (o Options) Has(opts ...AllocationOption) bool {
 	change, err := collect(opts)
-	have := raftgroup.Options{
+	have := engine.Options{
 		Voters: uint32(o.Voters), DataCenters: uint32(o.DataCenters), LearnersPerDataCenter: uint32(o.LearnersPerDataCenter),
 		PinnedDataCenters: o.PinnedDataCenters, PreferredDataCenter: o.PreferredDataCenter,
 		ReadDelay: o.ReadDelay, VoterDataCenters: o.VoterDataCenters,
@@ -151,7 +151,7 @@ func invalidOption(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrInvalidOptions, fmt.Errorf(format, args...))
 }
 
-func (a *allocation) set(option raftgroup.Option, f func(*raftgroup.Options)) {
+func (a *allocation) set(option engine.Option, f func(*engine.Options)) {
 	f(&a.change.Options)
 	if !slices.Contains(a.change.Fields, option) {
 		a.change.Fields = append(a.change.Fields, option)
@@ -159,7 +159,7 @@ func (a *allocation) set(option raftgroup.Option, f func(*raftgroup.Options)) {
 }
 
 // collect makes one change of several options.
-func collect(opts []AllocationOption) (raftgroup.OptionsChange, error) {
+func collect(opts []AllocationOption) (engine.OptionsChange, error) {
 	var a allocation
 	for _, o := range opts {
 		if o == nil {
@@ -169,8 +169,8 @@ func collect(opts []AllocationOption) (raftgroup.OptionsChange, error) {
 			return a.change, err
 		}
 	}
-	if a.dataCenters > 0 && !slices.Contains(a.change.Fields, raftgroup.OptionVoters) {
-		a.set(raftgroup.OptionVoters, func(o *raftgroup.Options) { o.Voters = uint32(a.dataCenters | 1) }) // odd
+	if a.dataCenters > 0 && !slices.Contains(a.change.Fields, engine.OptionVoters) {
+		a.set(engine.OptionVoters, func(o *engine.Options) { o.Voters = uint32(a.dataCenters | 1) }) // odd
 	}
 	return a.change, nil
 }

@@ -5,21 +5,21 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestOptionsAreCollected(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		opts []AllocationOption
-		want raftgroup.Options
+		want engine.Options
 	}{
-		{nil, raftgroup.Options{}},
-		{[]AllocationOption{WithDataCenterReplicas(2)}, raftgroup.Options{Voters: 3, DataCenters: 2}},
-		{[]AllocationOption{WithDataCenterReplicas(5)}, raftgroup.Options{Voters: 5, DataCenters: 5}},
-		{[]AllocationOption{WithVoters(5), WithDataCenterReplicas(2)}, raftgroup.Options{Voters: 5, DataCenters: 2}},
+		{nil, engine.Options{}},
+		{[]AllocationOption{WithDataCenterReplicas(2)}, engine.Options{Voters: 3, DataCenters: 2}},
+		{[]AllocationOption{WithDataCenterReplicas(5)}, engine.Options{Voters: 5, DataCenters: 5}},
+		{[]AllocationOption{WithVoters(5), WithDataCenterReplicas(2)}, engine.Options{Voters: 5, DataCenters: 2}},
 		{[]AllocationOption{WithPinnedDataCenters("a", "b"), WithPreferredDataCenter("b"), WithLearnersPerDataCenter(1)},
-			raftgroup.Options{PinnedDataCenters: []string{"a", "b"}, PreferredDataCenter: "b", LearnersPerDataCenter: 1}},
+			engine.Options{PinnedDataCenters: []string{"a", "b"}, PreferredDataCenter: "b", LearnersPerDataCenter: 1}},
 	} {
 		got, err := collect(c.opts)
 		if err != nil || !reflect.DeepEqual(got.Options, c.want) {

@@ -11,7 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/structure/channels"
 	"github.com/copycat-replication/copycat/internal/structure/keeper"
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // SubscribeOption configures SubscribeWith and SubscribeToDataStructureWith.
@@ -22,7 +22,7 @@ type SubscribeOption func(*subscribeRequest) error
 type subscribeRequest struct {
 	StateMachine
 	ctx         context.Context
-	config      raftgroup.SubscriptionConfig
+	config      engine.SubscriptionConfig
 	allocation  []AllocationOption
 	feed        *feedBinding
 	forChannels bool
@@ -127,7 +127,7 @@ func (s *Subscription) awaitCopy(ctx context.Context) (stored bool, err error) {
 }
 
 func newSubscribeRequest(ctx context.Context, machine StateMachine) *subscribeRequest {
-	return &subscribeRequest{StateMachine: machine, ctx: ctx, config: raftgroup.SubscriptionConfig{Machine: machine}}
+	return &subscribeRequest{StateMachine: machine, ctx: ctx, config: engine.SubscriptionConfig{Machine: machine}}
 }
 
 // ReadLevel says how current a copy must be for a read. It is comparable. The zero value is Linearizable.
@@ -231,8 +231,8 @@ func (a *api) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<-
 	if provider == nil {
 		return nil, nil, nil, nil, fmt.Errorf("structure %s: %w", s, ErrNoProvider)
 	}
-	cfg := raftgroup.SubscriptionConfig{Provider: raftgroup.Provider(provider), AllowEmpty: channels.AllowsEmpty(raftgroup.Provider(provider)), Keyring: node.KeyringOf(a)}
-	sub, err := a.subscribe(context.Background(), s, cfg, raftgroup.OptionsChange{})
+	cfg := engine.SubscriptionConfig{Provider: engine.Provider(provider), AllowEmpty: channels.AllowsEmpty(engine.Provider(provider)), Keyring: node.KeyringOf(a)}
+	sub, err := a.subscribe(context.Background(), s, cfg, engine.OptionsChange{})
 	if err != nil {
 		return nil, nil, nil, nil, err
 	}

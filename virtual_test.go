@@ -14,6 +14,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // virtualCluster is three engines with one structure, on an in-memory network and in virtual time.
@@ -29,7 +30,7 @@ func inVirtualCluster(t *testing.T, snapshotEntries uint64, test func(*testing.T
 func newVirtualCluster(t *testing.T, snapshotEntries uint64) virtualCluster {
 	c := rig.New(t, 3, 1)
 	c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail = 1 }
-	return virtualCluster{c, c.Born(rig.Structure(1), 3, raftgroup.Options{SnapshotEntries: snapshotEntries})}
+	return virtualCluster{c, c.Born(rig.Structure(1), 3, engine.Options{SnapshotEntries: snapshotEntries})}
 }
 
 // virtualNode lets SubscribeWith reach an engine that has no node around it.
@@ -85,7 +86,7 @@ func (c virtualCluster) propose(sub *Subscription, changes ...string) {
 	}
 }
 
-func (c virtualCluster) status(node int) raftgroup.GroupStatus {
+func (c virtualCluster) status(node int) engine.GroupStatus {
 	st, _ := c.Nodes[node].Host.GroupStatus(c.id)
 	return st
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -22,14 +23,14 @@ type Config struct {
 	RaisedIncarnation func() uint64
 	// NameOf, if set, returns the name that a subscription's errors show for a structure, or "". It must not block.
 	NameOf    func(id.Structure) string
-	Log       LogStore
+	Log       api.LogStore
 	Snapshots *snapshot.Store
-	Network   Network
-	Directory Directory
-	Clock     Clock // its differences are what counts: it must not jump
+	Network   api.Network
+	Directory api.Directory
+	Clock     api.Clock // its differences are what counts: it must not jump
 	// BootClock is like Clock, but also advances while the machine is suspended. The owners of sessions
 	// count their TTLs on it. Default Clock.
-	BootClock Clock
+	BootClock api.Clock
 	// Wall gives the time of day that a leader stamps on entries, and that a replica
 	// was made at. It may jump: nothing waits by it alone. Default Clock.Now.
 	Wall   func() time.Time
@@ -37,7 +38,7 @@ type Config struct {
 	Logger *slog.Logger
 	// Events, if not nil, hears of what happens to groups. It is called from
 	// their steps, several at a time, and must not block.
-	Events func(Event)
+	Events func(api.Event)
 	// Removed, if not nil, reports whether an operator has declared a node permanently gone. Leaders
 	// then give up its replicas without waiting for ReplaceAfter. It must not block.
 	Removed func(id.Node) bool
@@ -56,9 +57,9 @@ type Config struct {
 	// StartDeferred, if not nil, creates this node's replica of a group if it is a first voter that was never
 	// created. The host calls it before it denies having a replica, and before it gets another one. Of the genesis,
 	// only Group may be set. It blocks, and fails if it cannot tell yet.
-	StartDeferred func(context.Context, Genesis) error
+	StartDeferred func(context.Context, api.Genesis) error
 	// Tasks runs joins, and what else waits. Nil: goroutines.
-	Tasks Tasks
+	Tasks api.Tasks
 
 	// Workers is the size of the pool that steps groups. Default 4: steps do
 	// not block, except to read the log. A worker that blocks for a tick is replaced.

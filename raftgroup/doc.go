@@ -84,5 +84,5 @@
 // # What is not here
 //
 // Package catalog decides the creation of a group. This package only prepares, starts and discards
-// replicas for it. Gossip and transport come in through [Directory] and [Network].
+// replicas for it. Gossip and transport come in through [api.Directory] and [api.Network].
 package raftgroup

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
@@ -90,7 +91,7 @@ func (h *Host) Start() {
 func (h *Host) Resume() {
 	h.rt.Files.Sweep(h.leftFiles)
 	for _, g := range h.Groups() {
-		if (g.Role != RolePrepared && !g.Voter && len(g.Voters) > 0) || g.Role == RoleAwaitingSnapshot {
+		if (g.Role != api.RolePrepared && !g.Voter && len(g.Voters) > 0) || g.Role == api.RoleAwaitingSnapshot {
 			// Made, and perhaps not made a member before the process ended.
 			if err := h.joins.beginJoin(g.Group.Structure, id.Node{}, joinState{}); err != nil {
 				h.env.Logger.Warn("replica does not join its group", "group", g.Group.String(), "error", err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -31,18 +32,18 @@ const (
 // ErrUnknownGroup or ErrNotLeader wrapped beside the context's error, when no
 // leader was found; an *UpgradeError for an option that a member's release lacks.
 // After the context's error the change may still happen.
-func (h *Host) Alter(ctx context.Context, s id.Structure, change OptionsChange, hints ...id.Node) (Options, error) {
+func (h *Host) Alter(ctx context.Context, s id.Structure, change api.OptionsChange, hints ...id.Node) (api.Options, error) {
 	return h.alterGated(ctx, s, change, hints)
 }
 
-func (h *Host) alter(ctx context.Context, s id.Structure, change OptionsChange, hints []id.Node) (Options, error) {
+func (h *Host) alter(ctx context.Context, s id.Structure, change api.OptionsChange, hints []id.Node) (api.Options, error) {
 	var resp grouppb.AlterResponse
 	req := &grouppb.AlterRequest{Structure: s[:], Change: change.Encode([16]byte{})}
 	if _, err := h.askGroup(ctx, s, hints, wire.MethodAlter, req, &resp); err != nil {
-		return Options{}, fmt.Errorf("alter structure %s: %w", s, err)
+		return api.Options{}, fmt.Errorf("alter structure %s: %w", s, err)
 	}
 	if b := resp.Blockers; b != nil {
-		return Options{}, &UpgradeError{Structure: s, Nodes: b.OldNodes, Unknown: b.UnknownNodes}
+		return api.Options{}, &api.UpgradeError{Structure: s, Nodes: b.OldNodes, Unknown: b.UnknownNodes}
 	}
 	return DecodeOptions(resp.Options), nil
 }
@@ -60,7 +61,7 @@ func (h *Host) EndGroup(ctx context.Context, s id.Structure, birth uint64, hints
 func (h *Host) EndGroupLeases(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) (time.Duration, error) {
 	var resp grouppb.DeleteResponse
 	_, err := h.askGroup(ctx, s, hints, wire.MethodDelete, &grouppb.DeleteRequest{Structure: s[:], Birth: birth}, &resp)
-	if err != nil && !errors.Is(err, ErrDeleted) {
+	if err != nil && !errors.Is(err, api.ErrDeleted) {
 		return 0, fmt.Errorf("delete structure %s, born at %d: %w", s, birth, err)
 	}
 	return time.Duration(resp.LeaseTtl), nil
@@ -88,13 +89,13 @@ func (h *Host) askGroup(ctx context.Context, s id.Structure, hints []id.Node, me
 	for pause := operatePause; ; pause = min(2*pause, maxOperatePause) {
 		leader, err := h.env.AskListed(ctx, candidates, id.Node{}, method, req, resp)
 		if errors.Is(err, wire.ErrGone) {
-			return leader, errors.Join(ErrDeleted, err) // of this life, whatever there has been since
+			return leader, errors.Join(api.ErrDeleted, err) // of this life, whatever there has been since
 		}
-		if err == nil || errors.Is(err, ErrInvalidOptions) {
+		if err == nil || errors.Is(err, api.ErrInvalidOptions) {
 			return leader, err
 		}
 		if h.env.Ctx.Err() != nil {
-			return leader, errors.Join(ErrClosed, err)
+			return leader, errors.Join(api.ErrClosed, err)
 		}
 		if h.env.Sleep(ctx, pause) != nil {
 			return leader, errors.Join(ctx.Err(), err)
@@ -131,7 +132,7 @@ func (srv rpcServer) serveDelete(ctx context.Context, request []byte) (wire.Prot
 	}
 	g, ok := h.registry.find(s, req.Birth)
 	if !ok {
-		return nil, fmt.Errorf("structure %s, born at %d: %w", s, req.Birth, ErrUnknownGroup)
+		return nil, fmt.Errorf("structure %s, born at %d: %w", s, req.Birth, api.ErrUnknownGroup)
 	}
 	return replica.Ask(ctx, g, replica.Delete{})
 }

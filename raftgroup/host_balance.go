@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/balance"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
@@ -74,7 +75,7 @@ func (b *balancer) tick() {
 func (b *balancer) round() time.Duration {
 	env := b.host.env
 	idle := env.BalanceAfter / idleRounds
-	voting := slices.DeleteFunc(slices.Clone(env.LiveNodes()), func(n Node) bool { return n.NonVoting })
+	voting := slices.DeleteFunc(slices.Clone(env.LiveNodes()), func(n api.Node) bool { return n.NonVoting })
 	if !shareDataCenter(voting) || !slices.ContainsFunc(b.host.registry.replicas(), isMovable) {
 		return idle
 	}
@@ -99,7 +100,7 @@ func (b *balancer) round() time.Duration {
 }
 
 // shareDataCenter reports whether two of the nodes are in one data center.
-func shareDataCenter(nodes []Node) bool {
+func shareDataCenter(nodes []api.Node) bool {
 	centers := make(map[string]bool)
 	for _, n := range nodes {
 		centers[n.DataCenter] = true

@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -20,7 +21,7 @@ import (
 // Errors: ErrLeaving and ErrClosed, of a node that would soon be gone with the
 // new group's vote; ErrBusy while another call prepares the same birth; and what the
 // log says of itself (wal.ErrDiskFull, wal.ErrFailed), unless there is no other node.
-func (h *Host) Prepare(genesis Genesis) error {
+func (h *Host) Prepare(genesis api.Genesis) error {
 	self, ok := replicaFor(genesis.Members, h.env.Node)
 	if !ok {
 		return fmt.Errorf("group %s: %w: this node is none of its first members", genesis.Group, ErrMalformedEntry)
@@ -39,7 +40,7 @@ func (h *Host) Prepare(genesis Genesis) error {
 
 // beginPrepare reports whether there is a replica of this birth already. If not, the
 // caller makes one.
-func (reg *registry) beginPrepare(genesis Genesis) (known bool, err error) {
+func (reg *registry) beginPrepare(genesis api.Genesis) (known bool, err error) {
 	reg.host.mu.Lock()
 	defer reg.host.mu.Unlock()
 	if reg.byToken[genesis.Token] != nil {
@@ -51,9 +52,9 @@ func (reg *registry) beginPrepare(genesis Genesis) (known bool, err error) {
 // beginCreateLocked has nobody else make a replica of a birth until endCreate: two
 // replicas of one ReplicaID would be two votes of one voter. A node that leaves makes
 // none: what has begun before, Vacate waits for.
-func (reg *registry) beginCreateLocked(genesis Genesis) error {
+func (reg *registry) beginCreateLocked(genesis api.Genesis) error {
 	if _, busy := reg.creating[genesis.Token]; busy {
-		return fmt.Errorf("%w: a replica of this birth is being made", ErrBusy)
+		return fmt.Errorf("%w: a replica of this birth is being made", api.ErrBusy)
 	}
 	if err := reg.host.joinableLocked(genesis.Group.Structure); err != nil {
 		return err
@@ -62,7 +63,7 @@ func (reg *registry) beginCreateLocked(genesis Genesis) error {
 	return nil
 }
 
-func (reg *registry) endCreate(token Token) {
+func (reg *registry) endCreate(token api.Token) {
 	reg.host.mu.Lock()
 	defer reg.host.mu.Unlock()
 	delete(reg.creating, token)
@@ -70,7 +71,7 @@ func (reg *registry) endCreate(token Token) {
 
 // StartPrepared starts the replica that was prepared under a token: the birth
 // is decided, and born is its incarnation. Doing it again changes nothing.
-func (h *Host) StartPrepared(ctx context.Context, token Token, born id.Incarnation) error {
+func (h *Host) StartPrepared(ctx context.Context, token api.Token, born id.Incarnation) error {
 	p, ok := h.PreparedUnder(token)
 	if !ok {
 		return nil
@@ -85,7 +86,7 @@ func (h *Host) StartPrepared(ctx context.Context, token Token, born id.Incarnati
 // earlyMessage has overtaken the start of a prepared replica. Typically it is the first request for a vote.
 type earlyMessage struct {
 	from    id.Node
-	message Message
+	message api.Message
 }
 
 // maxEarlyBytes bounds an earlyMessage.
@@ -93,7 +94,7 @@ const maxEarlyBytes = 256
 
 // holdEarly keeps the latest small message for a structure with a prepared replica, until StartPrepared.
 // It returns the replica instead if that has started meanwhile.
-func (reg *registry) holdEarly(from id.Node, m Message) *replica.Replica {
+func (reg *registry) holdEarly(from id.Node, m api.Message) *replica.Replica {
 	reg.host.mu.Lock()
 	defer reg.host.mu.Unlock()
 	if g := reg.groups[m.Group]; g != nil {
@@ -120,7 +121,7 @@ func (reg *registry) takeEarly(s id.Structure) (earlyMessage, bool) {
 // that a group has come from: the group's answer shows that it is decided. A
 // second replica of the group, under another ReplicaID, would stand beside it
 // when it is started after all. Nil: none was prepared.
-func (h *Host) startDecided(born Genesis) (*replica.Replica, error) {
+func (h *Host) startDecided(born api.Genesis) (*replica.Replica, error) {
 	h.mu.Lock()
 	started, prepared := h.registry.groups[born.Group], h.registry.prepared[born.Token]
 	h.mu.Unlock()
@@ -143,7 +144,7 @@ func (h *Host) startDecided(born Genesis) (*replica.Replica, error) {
 // DiscardPrepared removes the replica that was prepared under a token. The
 // caller has made sure that the birth can not be decided for this token any
 // more. A started replica is left alone.
-func (h *Host) DiscardPrepared(ctx context.Context, token Token) error {
+func (h *Host) DiscardPrepared(ctx context.Context, token api.Token) error {
 	p, ok := h.PreparedUnder(token)
 	if !ok {
 		return nil
@@ -154,7 +155,7 @@ func (h *Host) DiscardPrepared(ctx context.Context, token Token) error {
 
 // PreparedReplica is a replica whose birth this node does not know the outcome of.
 type PreparedReplica struct {
-	Genesis Genesis
+	Genesis api.Genesis
 	Created time.Time
 	group   *replica.Replica
 }
@@ -174,7 +175,7 @@ func (h *Host) NumPrepared() int {
 }
 
 // PreparedUnder finds the one of them that has a token.
-func (h *Host) PreparedUnder(token Token) (PreparedReplica, bool) {
+func (h *Host) PreparedUnder(token api.Token) (PreparedReplica, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p, ok := h.registry.prepared[token]
@@ -183,7 +184,7 @@ func (h *Host) PreparedUnder(token Token) (PreparedReplica, bool) {
 
 // Found makes this node's replica of a group whose first members have agreed on it without
 // a catalog: the catalog of a new cluster. Doing it again changes nothing.
-func (h *Host) Found(genesis Genesis) error {
+func (h *Host) Found(genesis api.Genesis) error {
 	self, ok := replicaFor(genesis.Members, h.env.Node)
 	if !ok {
 		return fmt.Errorf("group %s: %w: this node is none of its first members", genesis.Group, ErrMalformedEntry)
@@ -196,10 +197,10 @@ func (h *Host) Found(genesis Genesis) error {
 }
 
 // Genesis returns what this node's replica of a group has started from. Its map is shared, and must not be changed.
-func (h *Host) Genesis(key id.Group) (_ Genesis, here bool) {
+func (h *Host) Genesis(key id.Group) (_ api.Genesis, here bool) {
 	g := h.registry.replica(key)
 	if g == nil {
-		return Genesis{}, false
+		return api.Genesis{}, false
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -207,7 +208,7 @@ func (h *Host) Genesis(key id.Group) (_ Genesis, here bool) {
 }
 
 // startDeferred creates this node's deferred voter of a group, if it has one. See Config.StartDeferred.
-func (h *Host) startDeferred(ctx context.Context, genesis Genesis) error {
+func (h *Host) startDeferred(ctx context.Context, genesis api.Genesis) error {
 	if h.env.StartDeferred == nil || h.registry.replica(genesis.Group) != nil {
 		return nil
 	}

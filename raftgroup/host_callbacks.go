@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
 
@@ -53,7 +54,7 @@ func (o *subscriptionOwner) ExplainConflict(err error) error {
 	return o.host.explainConflict(o.session.Config().Structure, err)
 }
 
-func (o *subscriptionOwner) ExplainLeaderless(st *GroupStatus, err error) error {
+func (o *subscriptionOwner) ExplainLeaderless(st *api.GroupStatus, err error) error {
 	h := o.host
 	if !isLeaderless(st) {
 		return err

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
@@ -46,7 +47,7 @@ func (h *Host) RemoveEnded(ctx context.Context, key id.Group) error {
 	if g == nil {
 		return h.removeSetAside(key)
 	}
-	_, err := h.offline.remove(g, replica.Retire{Ctx: ctx, Evict: ErrDeleted})
+	_, err := h.offline.remove(g, replica.Retire{Ctx: ctx, Evict: api.ErrDeleted})
 	if err != nil {
 		return fmt.Errorf("group %s: %w", key, err)
 	}
@@ -101,6 +102,6 @@ func (h *Host) GiveUp(s id.Structure, deleted func() bool) {
 	}
 	h.mu.Unlock()
 	for _, sub := range ended {
-		sub.Dismiss(fmt.Errorf("structure %s: %w", s, ErrDeleted), 0)
+		sub.Dismiss(fmt.Errorf("structure %s: %w", s, api.ErrDeleted), 0)
 	}
 }

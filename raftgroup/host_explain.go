@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/majority"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // explainer says of the replicas on a node why their groups are not as they
@@ -17,7 +18,7 @@ type explainer struct {
 	self     id.Node
 	leaving  bool
 	held     bool // see Config.Held
-	nodes    func() []Node
+	nodes    func() []api.Node
 	prober   ability.Prober   // may be nil
 	contacts ability.Contacts // may be nil
 	seen     map[id.Node]bool // the nodes that are up; nil: not asked yet
@@ -31,7 +32,7 @@ func (h *Host) explainer() explainer {
 }
 
 // waits is what a replica's status says, or what is to be said for it.
-func (e *explainer) waits(st *GroupStatus) string {
+func (e *explainer) waits(st *api.GroupStatus) string {
 	switch {
 	case isLeaderless(st):
 		return e.leaderless(st)
@@ -39,7 +40,7 @@ func (e *explainer) waits(st *GroupStatus) string {
 		return st.Waits
 	case st.Deleted:
 		return "the structure was deleted: this replica is about to go"
-	case st.Role == RolePrepared:
+	case st.Role == api.RolePrepared:
 		return "the catalog has not confirmed its creation yet"
 	case st.IsLeader:
 		return "this replica is the leader, and has not chosen a replacement yet"
@@ -49,16 +50,16 @@ func (e *explainer) waits(st *GroupStatus) string {
 	return "no leader has said yet whether this replica is still wanted"
 }
 
-func follows(st *GroupStatus) bool {
-	return st.Role == RoleFollower || st.Role == RoleCandidate || st.Role == RoleLearner
+func follows(st *api.GroupStatus) bool {
+	return st.Role == api.RoleFollower || st.Role == api.RoleCandidate || st.Role == api.RoleLearner
 }
 
-func isLeaderless(st *GroupStatus) bool {
+func isLeaderless(st *api.GroupStatus) bool {
 	return follows(st) && st.Leader == 0 && !st.Deleted && len(st.Voters) > 0
 }
 
 // leaderless says who is missing for a leader, as far as gossip and this node's connections tell.
-func (e *explainer) leaderless(st *GroupStatus) string {
+func (e *explainer) leaderless(st *api.GroupStatus) string {
 	if e.seen == nil {
 		e.seen = make(map[id.Node]bool)
 		for _, n := range e.nodes() {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 type heardNodes []id.Node
@@ -15,7 +16,7 @@ func (h heardNodes) Hears(node id.Node) bool { return slices.Contains(h, node) }
 func TestLeaderlessGroupCountsOnlyVotersThatAreHeard(t *testing.T) {
 	t.Parallel()
 	a, b, c, learner := id.Node{1}, id.Node{2}, id.Node{3}, id.Node{4}
-	all := []Node{{ID: a}, {ID: b}, {ID: c}, {ID: learner}}
+	all := []api.Node{{ID: a}, {ID: b}, {ID: c}, {ID: learner}}
 	for want, e := range map[string]explainer{
 		"although 3 of 3 voters are up":                                               {self: a, contacts: heardNodes{b, c}},
 		"although 2 of 3 voters are up":                                               {self: a, contacts: heardNodes{c}},
@@ -23,8 +24,8 @@ func TestLeaderlessGroupCountsOnlyVotersThatAreHeard(t *testing.T) {
 		"hears from 0 of 3 voters":                                                    {self: learner, contacts: heardNodes{}},
 		"no leader: 1 of 3 voters are up":                                             {self: a, contacts: heardNodes{}, seen: map[id.Node]bool{a: true}},
 	} {
-		e.nodes = func() []Node { return all }
-		if got := e.leaderless(&GroupStatus{Voters: map[id.Replica]id.Node{1: a, 2: b, 3: c}}); !strings.Contains(got, want) {
+		e.nodes = func() []api.Node { return all }
+		if got := e.leaderless(&api.GroupStatus{Voters: map[id.Replica]id.Node{1: a, 2: b, 3: c}}); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

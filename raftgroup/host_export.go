@@ -39,7 +39,7 @@ var ErrMalformedExport = export.ErrMalformed
 type Export struct {
 	io.Reader
 	io.Closer
-	Info   ExportInfo
+	Info   api.ExportInfo
 	Source id.Node
 }
 
@@ -69,9 +69,9 @@ func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Nod
 		if now := h.env.Clock.Now(); now.Sub(began) >= exportStall {
 			h.env.NoteStalled(node, now) // or each of thousands of structures would wait for it
 		}
-		if _, ok := errors.AsType[unreachedError](err); ok || errors.Is(err, ErrBusy) {
+		if _, ok := errors.AsType[unreachedError](err); ok || errors.Is(err, api.ErrBusy) {
 			unavailable = append(unavailable, err)
-		} else if !errors.Is(err, ErrUnknownGroup) {
+		} else if !errors.Is(err, api.ErrUnknownGroup) {
 			errs = append(errs, err)
 		}
 	}
@@ -80,21 +80,21 @@ func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Nod
 		err = errors.Join(append(errs, unavailable...)...)
 	}
 	switch {
-	case errors.Is(err, ErrNotLeader) && h.heldByFirstRelease(group):
-		return nil, errors.Join(err, &UpgradeError{Structure: group.Structure, Nodes: old})
+	case errors.Is(err, api.ErrNotLeader) && h.heldByFirstRelease(group):
+		return nil, errors.Join(err, &api.UpgradeError{Structure: group.Structure, Nodes: old})
 	case err != nil:
 		return nil, err
 	case len(old) > 0:
-		return nil, &UpgradeError{Structure: group.Structure, Nodes: old}
+		return nil, &api.UpgradeError{Structure: group.Structure, Nodes: old}
 	}
-	return nil, &wire.RemoteError{Kind: ErrNotLeader, Text: "no replica was found"}
+	return nil, &wire.RemoteError{Kind: api.ErrNotLeader, Text: "no replica was found"}
 }
 
 // unreachedError is the failure to ask a node, which may have left the group long ago.
 type unreachedError struct{ error }
 
 // Unwrap returns ErrNotLeader.
-func (unreachedError) Unwrap() error { return ErrNotLeader }
+func (unreachedError) Unwrap() error { return api.ErrNotLeader }
 
 // heldByFirstRelease reports whether a live node of feature level 0 advertises a replica of a group.
 func (h *Host) heldByFirstRelease(group id.Group) bool {
@@ -134,8 +134,8 @@ func readExportAnswer(node id.Node, in io.Reader) (*grouppb.ExportHead, error) {
 	}
 	head := new(grouppb.ExportHead)
 	err := wire.DecodeAnswer(node, answer.Bytes(), head)
-	if errors.Is(err, ErrNotLeader) {
-		err = &wire.RemoteError{Kind: ErrNotLeader, Text: fmt.Sprintf("node %s reaches no leader", node)}
+	if errors.Is(err, api.ErrNotLeader) {
+		err = &wire.RemoteError{Kind: api.ErrNotLeader, Text: fmt.Sprintf("node %s reaches no leader", node)}
 	}
 	return head, err
 }
@@ -166,7 +166,7 @@ func (srv rpcServer) openExport(ctx context.Context, request []byte) (*replica.E
 	}
 	g, ok := h.registry.find(s, req.Birth)
 	if !ok || g.Key().Incarnation.Recovery < req.Recovery {
-		return nil, fmt.Errorf("structure %s: %w", s, ErrUnknownGroup)
+		return nil, fmt.Errorf("structure %s: %w", s, api.ErrUnknownGroup)
 	}
 	if req.Smallest {
 		g.TakeSkippedSnapshot(ctx)
@@ -181,20 +181,22 @@ func (srv rpcServer) openExport(ctx context.Context, request []byte) (*replica.E
 }
 
 // VerifyExport reads the export of a structure, and checks that it could be imported.
-func VerifyExport(from io.Reader, s id.Structure) (ExportInfo, error) { return export.Verify(from, s) }
+func VerifyExport(from io.Reader, s id.Structure) (api.ExportInfo, error) {
+	return export.Verify(from, s)
+}
 
 // ScanExport passes on what a state machine would get from an export, in the export's order: a base, the
 // changes, and last a snapshot that precedes them, for which final is set. A callback's error ends the scan.
-func ScanExport(from io.Reader, change func([]byte) error, state func(from io.Reader, final bool) error) (ExportInfo, error) {
+func ScanExport(from io.Reader, change func([]byte) error, state func(from io.Reader, final bool) error) (api.ExportInfo, error) {
 	return export.Scan(from, change, state)
 }
 
 // SnapshotExport returns the export of a structure that starts from a snapshot of size bytes.
-func SnapshotExport(opt Options, snapshot io.Reader, size int64) (io.Reader, error) {
+func SnapshotExport(opt api.Options, snapshot io.Reader, size int64) (io.Reader, error) {
 	return export.OfSnapshot(opt, snapshot, size, nil, nil)
 }
 
 // SnapshotExport is the function of that name for a structure that ring, unless it is nil, encrypts.
-func (h *Host) SnapshotExport(opt Options, snapshot io.Reader, size int64, ring *Keyring) (io.Reader, error) {
+func (h *Host) SnapshotExport(opt api.Options, snapshot io.Reader, size int64, ring *api.Keyring) (io.Reader, error) {
 	return export.OfSnapshot(opt, snapshot, size, ring, h.env.ReadRandom)
 }

@@ -4,11 +4,12 @@ import (
 	"context"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
 // CheckCreation returns an *UpgradeError if a new structure's options need a feature that a live node lacks.
-func (h *Host) CheckCreation(s id.Structure, opt Options) error {
+func (h *Host) CheckCreation(s id.Structure, opt api.Options) error {
 	for _, gated := range grouplog.GatedOptions {
 		if !gated.IsSet(opt) {
 			continue
@@ -27,7 +28,7 @@ func (h *Host) CheckCreation(s id.Structure, opt Options) error {
 
 // alterGated keeps an option away from a leader that may be too old to understand it. Clearing such an option
 // succeeds if it was not set.
-func (h *Host) alterGated(ctx context.Context, s id.Structure, change OptionsChange, hints []id.Node) (Options, error) {
+func (h *Host) alterGated(ctx context.Context, s id.Structure, change api.OptionsChange, hints []id.Node) (api.Options, error) {
 	var omitted [len(grouplog.GatedOptions)]error // why, for each option
 	for i, gated := range grouplog.GatedOptions {
 		if !gated.IsIn(change) {
@@ -36,7 +37,7 @@ func (h *Host) alterGated(ctx context.Context, s id.Structure, change OptionsCha
 		switch blocked := h.requireLevel(s, h.env.Directory.Holders(s), gated.Level); {
 		case blocked == nil:
 		case gated.IsSet(change.Options):
-			return Options{}, blocked
+			return api.Options{}, blocked
 		default:
 			change, omitted[i] = gated.Omit(change), blocked
 		}
@@ -44,7 +45,7 @@ func (h *Host) alterGated(ctx context.Context, s id.Structure, change OptionsCha
 	opt, err := h.alter(ctx, s, change, hints)
 	for i, gated := range grouplog.GatedOptions {
 		if omitted[i] != nil && gated.IsSet(opt) {
-			return Options{}, omitted[i]
+			return api.Options{}, omitted[i]
 		}
 	}
 	return opt, err
@@ -59,7 +60,7 @@ func (h *Host) requireLevel(s id.Structure, nodes []id.Node, want grouplog.Level
 		}
 	}
 	if len(old) > 0 {
-		return &UpgradeError{Structure: s, Nodes: old}
+		return &api.UpgradeError{Structure: s, Nodes: old}
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
@@ -31,8 +32,8 @@ const (
 
 // UnhealthyError says for which groups AwaitHealthy has waited in vain.
 type UnhealthyError struct {
-	Left []GroupStatus // Waits says what each of them lacks
-	Err  error         // why it was not waited for longer
+	Left []api.GroupStatus // Waits says what each of them lacks
+	Err  error             // why it was not waited for longer
 }
 
 // Error lists what is left.
@@ -65,7 +66,7 @@ func (h *Host) AwaitHealthy(ctx context.Context, program bool) error {
 func (h *Host) AwaitOthersHealthy(ctx context.Context, groups []id.Group) error {
 	all := make([]*healthTarget, len(groups))
 	for i, key := range groups {
-		all[i] = &healthTarget{key: key, status: GroupStatus{Group: key, Role: RoleStarting}, lacks: toTakeOver, foreign: true}
+		all[i] = &healthTarget{key: key, status: api.GroupStatus{Group: key, Role: api.RoleStarting}, lacks: toTakeOver, foreign: true}
 	}
 	return h.awaitHealthy(ctx, all, false)
 }
@@ -80,7 +81,7 @@ func (h *Host) awaitHealthy(ctx context.Context, all []*healthTarget, program bo
 		if program {
 			healthCheck{h}.checkSubscriptions(all)
 		}
-		var left []GroupStatus
+		var left []api.GroupStatus
 		old := false
 		for _, p := range all {
 			if old = old || p.checkedAt.Before(began); p.lacks != "" {
@@ -98,7 +99,7 @@ func (h *Host) awaitHealthy(ctx context.Context, all []*healthTarget, program bo
 		case ctx.Err() != nil:
 			return &UnhealthyError{Left: left, Err: context.Cause(ctx)}
 		case h.env.Ctx.Err() != nil:
-			return &UnhealthyError{Left: left, Err: ErrClosed}
+			return &UnhealthyError{Left: left, Err: api.ErrClosed}
 		}
 		if !waiting { // balancing pauses, or some group might always be changing its members
 			waiting = true
@@ -112,15 +113,15 @@ func (h *Host) awaitHealthy(ctx context.Context, all []*healthTarget, program bo
 // healthTarget is a group that AwaitHealthy waits for.
 type healthTarget struct {
 	key       id.Group
-	status    GroupStatus // of the replica here, as of the last look
-	goal      uint64      // up to where the log was committed when its leader was first asked; 0: that has not answered
-	lacks     string      // for people; "": nothing
-	checkedAt time.Time   // when that was found; zero: never
-	leader    id.Node     // as somebody has said; zero: nobody has
-	voters    []id.Node   // as its replica here has them; without one, all holders
-	turn      int         // of the holders of a group whose replica here was set aside
-	obsolete  bool        // that one is of an earlier life of its structure
-	foreign   bool        // it is waited for even without a replica here
+	status    api.GroupStatus // of the replica here, as of the last look
+	goal      uint64          // up to where the log was committed when its leader was first asked; 0: that has not answered
+	lacks     string          // for people; "": nothing
+	checkedAt time.Time       // when that was found; zero: never
+	leader    id.Node         // as somebody has said; zero: nobody has
+	voters    []id.Node       // as its replica here has them; without one, all holders
+	turn      int             // of the holders of a group whose replica here was set aside
+	obsolete  bool            // that one is of an earlier life of its structure
+	foreign   bool            // it is waited for even without a replica here
 
 	// As its leader has last said.
 	voterCount int
@@ -139,11 +140,11 @@ func (c healthCheck) healthTargets() (all []*healthTarget) {
 	h.mu.Unlock()
 	for _, s := range awaited {
 		key := id.Group{Structure: s}
-		all = append(all, &healthTarget{key: key, status: GroupStatus{Group: key, Role: RoleStarting}, lacks: noReplicaYet})
+		all = append(all, &healthTarget{key: key, status: api.GroupStatus{Group: key, Role: api.RoleStarting}, lacks: noReplicaYet})
 	}
 	known := make(map[id.Group]bool)
-	add := func(st GroupStatus) {
-		if !known[st.Group] && st.Role != RolePrepared && st.Group.Incarnation != (id.Incarnation{}) {
+	add := func(st api.GroupStatus) {
+		if !known[st.Group] && st.Role != api.RolePrepared && st.Group.Incarnation != (id.Incarnation{}) {
 			known[st.Group] = true
 			all = append(all, &healthTarget{key: st.Group, status: st, lacks: "its leader has not been asked yet"})
 		}
@@ -155,7 +156,7 @@ func (c healthCheck) healthTargets() (all []*healthTarget) {
 		add(*st)
 	}
 	for _, key := range h.SetAside() {
-		add(GroupStatus{Group: key, Role: RoleSetAside})
+		add(api.GroupStatus{Group: key, Role: api.RoleSetAside})
 	}
 	return all
 }
@@ -361,7 +362,7 @@ func (t *healthTarget) askWhom(h *Host, e *explainer, aside []id.Group) (node id
 		return id.Node{}, "the disk here is full"
 	case h.env.Log.Health() != nil:
 		return id.Node{}, fmt.Sprintf("the log here takes no entries: %v", h.env.Log.Health())
-	case st.Role == RoleAwaitingSnapshot:
+	case st.Role == api.RoleAwaitingSnapshot:
 		return id.Node{}, fmt.Sprintf("replica %d here is getting a snapshot", st.Replica)
 	case isLeaderless(&st):
 		return id.Node{}, e.leaderless(&st)

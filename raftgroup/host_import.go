@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/export"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
@@ -18,8 +19,8 @@ import (
 // Imported is a replica that is stored, but unknown to its host. If the process ends, the next host
 // finds it as a prepared replica.
 type Imported struct {
-	Genesis Genesis
-	Info    ExportInfo
+	Genesis api.Genesis
+	Info    api.ExportInfo
 
 	host     *Host
 	stored   *export.Builder
@@ -36,7 +37,7 @@ func (h *Host) Import(ctx context.Context, from io.Reader, s id.Structure) (*Imp
 		}
 	}
 	if len(old) > 0 {
-		return nil, &UpgradeError{Structure: s, Nodes: old}
+		return nil, &api.UpgradeError{Structure: s, Nodes: old}
 	}
 	b, info, err := export.Import(h.env, h.rt.Files.PacedReader(ctx, from), id.Group{Structure: s}, true)
 	if err != nil {
@@ -46,7 +47,7 @@ func (h *Host) Import(ctx context.Context, from io.Reader, s id.Structure) (*Imp
 }
 
 // Outlast records, before Prepare, the leases of the deleted structure that the replica replaces.
-func (i *Imported) Outlast(leases *Leases) error {
+func (i *Imported) Outlast(leases *api.Leases) error {
 	if leases == nil {
 		return nil
 	}
@@ -143,16 +144,16 @@ type Seeder struct{ env *hostenv.Env }
 func NewSeeder(cfg Config) Seeder { return Seeder{hostenv.New(hostenv.Config(cfg))} }
 
 // Import stores an export as a group.
-func (s Seeder) Import(from io.Reader, group id.Group) (Genesis, ExportInfo, error) {
+func (s Seeder) Import(from io.Reader, group id.Group) (api.Genesis, api.ExportInfo, error) {
 	b, info, err := export.Import(s.env, from, group, false)
 	if err != nil {
-		return Genesis{}, ExportInfo{}, err
+		return api.Genesis{}, api.ExportInfo{}, err
 	}
 	return b.Genesis, info, nil
 }
 
 // Found stores a group that has committed the given changes.
-func (s Seeder) Found(genesis Genesis, commits [][]byte) error {
+func (s Seeder) Found(genesis api.Genesis, commits [][]byte) error {
 	b, err := export.NewBuilder(s.env, genesis)
 	if err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -174,7 +175,7 @@ func (js *joins) join(s id.Structure, hint id.Node, w *joinState) {
 		w.lastErr = err
 		h.mu.Unlock()
 		now := h.env.Clock.Now()
-		if n.progressed || errors.Is(err, ErrBusy) {
+		if n.progressed || errors.Is(err, api.ErrBusy) {
 			n.progressed, progressedAt = false, now
 		}
 		switch {
@@ -198,7 +199,7 @@ func (js *joins) join(s id.Structure, hint id.Node, w *joinState) {
 		}
 		h.env.Logger.Debug("not a member yet, will try again", "structure", s.String(), "error", err)
 		wait := pause
-		if errors.Is(err, ErrBusy) { // a group takes one at a time: those who came together must not come again together
+		if errors.Is(err, api.ErrBusy) { // a group takes one at a time: those who came together must not come again together
 			wait = h.env.Jitter(pause)
 		}
 		if h.env.Sleep(h.env.Ctx, wait) != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
@@ -38,7 +39,7 @@ type joiner struct {
 // joinGrant is the ReplicaID that a group grants a joiner, and what the replica starts from.
 type joinGrant struct {
 	replica  uint64
-	genesis  Genesis
+	genesis  api.Genesis
 	snapshot wire.ToldSnapshot // zero: none, the log is whole
 	members  []id.Node
 	joiners  []id.Node // they were granted the same snapshot earlier

@@ -9,13 +9,14 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/internal/placement"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/balance"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 // collectLoads asks the nodes for their loads. It fails if any of them is unreachable, is not ready for
 // balancing, or runs the first release.
-func (b *balancer) collectLoads(nodes []Node) ([]balance.Node, error) {
+func (b *balancer) collectLoads(nodes []api.Node) ([]balance.Node, error) {
 	env := b.host.env
 	own, err := b.load(env.Ctx)
 	if err != nil {
@@ -45,7 +46,7 @@ func (b *balancer) load(ctx context.Context) (*grouppb.LoadResponse, error) {
 	staying := make(map[id.Node]bool)
 	for _, n := range b.host.env.LiveNodes() {
 		if n.Leaving && !n.NonVoting {
-			return nil, fmt.Errorf("%w: node %s is leaving", ErrBusy, n.ID)
+			return nil, fmt.Errorf("%w: node %s is leaving", api.ErrBusy, n.ID)
 		}
 		staying[n.ID] = !n.NonVoting
 	}
@@ -65,7 +66,7 @@ func (b *balancer) load(ctx context.Context) (*grouppb.LoadResponse, error) {
 		load.Leaders++
 		for _, node := range st.Voters {
 			if !staying[node] {
-				return nil, fmt.Errorf("%w: group %s has a voter on a node that is down or non-voting", ErrBusy, st.Group)
+				return nil, fmt.Errorf("%w: group %s has a voter on a node that is down or non-voting", api.ErrBusy, st.Group)
 			}
 		}
 	}
@@ -75,15 +76,15 @@ func (b *balancer) load(ctx context.Context) (*grouppb.LoadResponse, error) {
 func (b *balancer) ready(ctx context.Context) error {
 	switch {
 	case !b.warm.Load():
-		return fmt.Errorf("%w: the node has just started", ErrBusy)
+		return fmt.Errorf("%w: the node has just started", api.ErrBusy)
 	case b.healthWaiters.Load() > 0:
-		return fmt.Errorf("%w: a caller waits for the node to become healthy", ErrBusy)
+		return fmt.Errorf("%w: a caller waits for the node to become healthy", api.ErrBusy)
 	}
 	if err := (rpcServer{b.host}).writable(ctx); err != nil {
 		return err
 	}
 	if !b.host.env.Snapshots.HasRoom(0) {
-		return fmt.Errorf("%w: the disk is almost full", ErrBusy)
+		return fmt.Errorf("%w: the disk is almost full", api.ErrBusy)
 	}
 	return nil
 }

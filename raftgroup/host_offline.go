@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -250,7 +251,7 @@ func (o *offlineReplicas) removeRestarted(g, now *replica.Replica) (err error) {
 func (o *offlineReplicas) remove(g *replica.Replica, how replica.Retire) (bool, error) {
 	retired, err := replica.Ask(o.host.env.Ctx, g, how)
 	switch {
-	case errors.Is(err, ErrClosed): // retired before
+	case errors.Is(err, api.ErrClosed): // retired before
 		if now := o.host.registry.runsAgain(g); now != nil && !how.UnlessMember && how.Evict == nil {
 			return o.remove(now, how)
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
@@ -34,13 +35,13 @@ func TestNothingDependsOnMapOrder(t *testing.T) {
 
 // joining is a directory in which another node shows up each time that it is asked.
 type joining struct {
-	Directory
-	nodes []Node
+	api.Directory
+	nodes []api.Node
 }
 
-func (d *joining) Nodes() []Node {
-	d.nodes = append(d.nodes, Node{ID: fixture.NodeN(len(d.nodes) + 1)})
-	return append([]Node(nil), d.nodes...)
+func (d *joining) Nodes() []api.Node {
+	d.nodes = append(d.nodes, api.Node{ID: fixture.NodeN(len(d.nodes) + 1)})
+	return append([]api.Node(nil), d.nodes...)
 }
 
 // TestNodesAreListedAnewWhenTheyChange: a leader has listed the nodes just before another one joined, in the same

@@ -4,14 +4,15 @@ import (
 	"errors"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
 
 // HandleMessage takes one message from the network. It never blocks.
-func (h *Host) HandleMessage(from id.Node, m Message) {
+func (h *Host) HandleMessage(from id.Node, m api.Message) {
 	if m.Group == (id.Group{}) {
 		h.rt.Silence.Heard(from)
-		if err := (pinger{h}).handleNode(from, m.Payload); err != nil && !errors.Is(err, ErrBusy) {
+		if err := (pinger{h}).handleNode(from, m.Payload); err != nil && !errors.Is(err, api.ErrBusy) {
 			h.env.WarnPeer(h.env.Logger, from, "message refused", "error", err)
 		}
 		return
@@ -27,7 +28,7 @@ func (h *Host) HandleMessage(from id.Node, m Message) {
 		}
 		return // a replica that is not here, or not any more: raft's senders live with loss
 	}
-	if err := g.Receive(from, m); err != nil && !errors.Is(err, ErrBusy) {
+	if err := g.Receive(from, m); err != nil && !errors.Is(err, api.ErrBusy) {
 		h.env.WarnPeer(g.Logger(), from, "message refused", "error", err)
 	}
 }
@@ -71,7 +72,7 @@ func (h *Host) PeerDown(node id.Node) {
 
 // concerns reports whether a group may have a member on a node. Each dial that fails is news of one: with
 // dozens of nodes down, to step all groups for each would fill a processor.
-func concerns(st *GroupStatus, node id.Node) bool {
+func concerns(st *api.GroupStatus, node id.Node) bool {
 	for _, members := range [...]map[id.Replica]id.Node{st.Voters, st.Learners} {
 		for _, n := range members {
 			if n == node {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/cadence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/liveness"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
@@ -183,7 +184,7 @@ func (pg pinger) answerPing(from id.Node, m *grouppb.NodePing) error {
 
 // hasMember reports whether a replica is a member; 0, of a binary that does not say
 // who asks, counts as one.
-func hasMember(st *GroupStatus, r id.Replica) bool {
+func hasMember(st *api.GroupStatus, r id.Replica) bool {
 	_, voter := st.Voters[r]
 	_, learner := st.Learners[r]
 	return voter || learner || r == 0
@@ -232,7 +233,7 @@ func (pg pinger) electionPeers(leader id.Node) (peers []id.Node, votes bool) {
 // making one takes two round trips, in each direction: half a second across an ocean.
 func (pg pinger) connect(nodes []id.Node) {
 	for _, node := range nodes {
-		_ = pg.host.env.Network.Send(node, Message{Payload: []byte{wire.KindPing}}) // if it fails, the next message dials
+		_ = pg.host.env.Network.Send(node, api.Message{Payload: []byte{wire.KindPing}}) // if it fails, the next message dials
 		pg.probe(node)
 	}
 }

@@ -30,7 +30,7 @@ type LogRun struct {
 func (h *Host) ReadLog(ctx context.Context, group id.Group, after, until uint64, maxBytes int) (LogRun, error) {
 	g := h.registry.replica(group)
 	if g == nil {
-		return LogRun{}, fmt.Errorf("group %s: %w", group, ErrUnknownGroup)
+		return LogRun{}, fmt.Errorf("group %s: %w", group, api.ErrUnknownGroup)
 	}
 	t, err := g.ReadLog(ctx, after, until, maxBytes)
 	return LogRun(t), err
@@ -41,7 +41,7 @@ func (h *Host) ReadLog(ctx context.Context, group id.Group, after, until uint64,
 func (h *Host) KeepLog(group id.Group, from uint64) (last uint64, _ error) {
 	g := h.registry.replica(group)
 	if g == nil {
-		return 0, ErrUnknownGroup
+		return 0, api.ErrUnknownGroup
 	}
 	return g.KeepLog(from)
 }

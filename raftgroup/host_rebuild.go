@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -20,7 +21,7 @@ type Copy struct {
 	// The following are as of Applied.
 	Applied          uint64
 	Voters, Outgoing map[id.Replica]id.Node
-	Options          Options
+	Options          api.Options
 	Written          time.Time // when the leader wrote that entry
 	Deleted          bool
 
@@ -64,7 +65,7 @@ func (h *Host) Copies() (copies []Copy) {
 			c.Unfit = err.Error()
 		case st.Failed:
 			c.Unfit = fmt.Sprint("it has stopped: ", st.LastError)
-		case st.Role == RoleAwaitingSnapshot || errors.Is(st.SnapshotError, ErrSnapshotLost):
+		case st.Role == api.RoleAwaitingSnapshot || errors.Is(st.SnapshotError, api.ErrSnapshotLost):
 			c.Unfit = "its snapshot is missing"
 		case c.LastIndex == 0:
 			c.Unfit, c.Empty = "it has no log", true
@@ -96,7 +97,7 @@ func (h *Host) neverCurrent() map[uint64]bool {
 func (h *Host) Rebuild(ctx context.Context, key id.Group, how RebuildOrder) (r Rebuild, index uint64, err error) {
 	g := h.registry.replica(key)
 	if g == nil {
-		return r, 0, fmt.Errorf("group %s: %w", key, ErrUnknownGroup)
+		return r, 0, fmt.Errorf("group %s: %w", key, api.ErrUnknownGroup)
 	}
 	if err := h.rt.RetireToRebuild(ctx, g); err != nil {
 		return r, 0, err

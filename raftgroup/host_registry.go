@@ -6,6 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -19,15 +20,15 @@ type registry struct {
 
 	groups           map[id.Group]*replica.Replica     // started replicas
 	current          map[id.Structure]*replica.Replica // the newest started incarnation
-	prepared         map[Token]PreparedReplica         // replicas of births that are not decided
+	prepared         map[api.Token]PreparedReplica     // replicas of births that are not decided
 	early            map[id.Structure]earlyMessage     // for prepared replicas: see holdEarly
-	creating         map[Token]id.Structure            // of replicas that are being made, by their births
+	creating         map[api.Token]id.Structure        // of replicas that are being made, by their births
 	ordered          []*replica.Replica                // all of the above, oldest first, and see dropped; what stands in it is never changed in place
 	dropped          bool                              // some of ordered are not here any more: see replicasLocked
 	hasDuplicates    bool                              // there were two started replicas of one group: see duplicateLocked
-	byToken          map[Token]*replica.Replica        // the same by their births: of several, the newest
+	byToken          map[api.Token]*replica.Replica    // the same by their births: of several, the newest
 	superseded       []id.Group                        // of replicas that were superseded: not used any more
-	quarantined      []Quarantine                      // replicas that contradict their groups: likewise
+	quarantined      []api.Quarantine                  // replicas that contradict their groups: likewise
 	unpublished      map[id.Group]bool                 // groups whose replicas have changed since they were published
 	unpublishedTicks int64                             // ticks since then
 	listed           map[*replica.Replica]bool         // those of ordered that were not dropped
@@ -38,9 +39,9 @@ func newRegistry(h *Host) registry {
 		host:     h,
 		groups:   make(map[id.Group]*replica.Replica),
 		current:  make(map[id.Structure]*replica.Replica),
-		prepared: make(map[Token]PreparedReplica),
-		creating: make(map[Token]id.Structure),
-		byToken:  make(map[Token]*replica.Replica),
+		prepared: make(map[api.Token]PreparedReplica),
+		creating: make(map[api.Token]id.Structure),
+		byToken:  make(map[api.Token]*replica.Replica),
 		listed:   make(map[*replica.Replica]bool),
 	}
 }
@@ -177,12 +178,12 @@ func (reg *registry) HostedChanged(key id.Group) {
 
 // publish tells the directory that the replicas of some groups have changed.
 func (reg *registry) publish(changed map[id.Group]bool) {
-	dir, ok := reg.host.env.Directory.(ability.ChangePublisher[Hosted])
+	dir, ok := reg.host.env.Directory.(ability.ChangePublisher[api.Hosted])
 	if !ok {
 		reg.host.env.Directory.Publish(reg.hosted())
 		return
 	}
-	var hosted []Hosted
+	var hosted []api.Hosted
 	var gone []id.Group
 	for key := range changed {
 		if h, ok := asHosted(key, reg.replica(key)); ok {
@@ -195,16 +196,16 @@ func (reg *registry) publish(changed map[id.Group]bool) {
 }
 
 // asHosted describes a replica to the directory, unless it is nil, stopped or deleted.
-func asHosted(key id.Group, g *replica.Replica) (Hosted, bool) {
+func asHosted(key id.Group, g *replica.Replica) (api.Hosted, bool) {
 	if g == nil {
-		return Hosted{}, false
+		return api.Hosted{}, false
 	}
 	st := g.SharedStatus()
-	return Hosted{Group: key, Replica: g.ID(), Voter: st.Voter, Leader: st.IsLeader}, !st.Failed && !st.Deleted
+	return api.Hosted{Group: key, Replica: g.ID(), Voter: st.Voter, Leader: st.IsLeader}, !st.Failed && !st.Deleted
 }
 
 // hosted lists the started replicas, oldest first.
-func (reg *registry) hosted() []Hosted {
+func (reg *registry) hosted() []api.Hosted {
 	reg.host.mu.Lock()
 	// The key of a group that is being started at this moment is its step's.
 	keys := make(map[*replica.Replica]id.Group, len(reg.groups))
@@ -213,7 +214,7 @@ func (reg *registry) hosted() []Hosted {
 	}
 	groups := reg.replicasLocked()
 	reg.host.mu.Unlock()
-	out := make([]Hosted, 0, len(keys))
+	out := make([]api.Hosted, 0, len(keys))
 	for _, g := range groups {
 		key, started := keys[g]
 		if h, ok := asHosted(key, g); started && ok {
@@ -253,9 +254,9 @@ func (reg *registry) groupOrWhy(s id.Structure) (*replica.Replica, error) {
 	case ok:
 		return g, nil
 	case reg.hasEnded(s):
-		return nil, fmt.Errorf("structure %s: %w: %w", s, wire.ErrGone, ErrDeleted)
+		return nil, fmt.Errorf("structure %s: %w: %w", s, wire.ErrGone, api.ErrDeleted)
 	}
-	return nil, fmt.Errorf("structure %s: %w", s, ErrUnknownGroup)
+	return nil, fmt.Errorf("structure %s: %w", s, api.ErrUnknownGroup)
 }
 
 // find returns the newest replica here of the life that began with a birth,

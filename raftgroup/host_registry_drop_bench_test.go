@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -22,9 +23,9 @@ func BenchmarkDrop(b *testing.B) {
 			b.StopTimer()
 			h = newHost(Config{Clock: fixture.FixedClock{}})
 			for n := range uint64(replicas) {
-				var genesis Genesis
+				var genesis api.Genesis
 				binary.BigEndian.PutUint64(genesis.Group.Structure[8:], n+1)
-				genesis.Token = Token(genesis.Group.Structure)
+				genesis.Token = api.Token(genesis.Group.Structure)
 				meta := wire.EncodeReplica(grouppb.Replica{Replica: 1, Phase: grouppb.Replica_PREPARED}, genesis)
 				err := h.rt.Open(wal.GroupState{Group: n + 1, Meta: meta})
 				if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/internal/sys/errno"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -117,7 +118,7 @@ func (srv rpcServer) replicaAsked(request []byte, req replicaRequest) (*replica.
 	}
 	g := h.registry.replica(key)
 	if g == nil {
-		return nil, fmt.Errorf("group %s: %w", key, ErrUnknownGroup)
+		return nil, fmt.Errorf("group %s: %w", key, api.ErrUnknownGroup)
 	}
 	return g, nil
 }
@@ -184,7 +185,7 @@ func (srv rpcServer) serveHosting(ctx context.Context, request []byte) (wire.Pro
 	if err != nil {
 		return nil, err
 	}
-	undecided := h.startDeferred(ctx, Genesis{Group: key}) != nil
+	undecided := h.startDeferred(ctx, api.Genesis{Group: key}) != nil
 	g, r := h.registry.replica(key), id.Replica(req.Replica)
 	here := g != nil && g.ID() == r
 	resp := &grouppb.HostingResponse{Hosting: grouppb.HostingResponse_HELD}
@@ -278,13 +279,13 @@ func (srv rpcServer) servePlace(from id.Node, request []byte) (wire.ProtoMessage
 		return nil, fmt.Errorf("structure %s: %w: none can be made: %w", s, wire.ErrRefused, stuck)
 	}
 	if !already && placed >= maxPlaced {
-		return nil, fmt.Errorf("structure %s: %w: %d replicas are being made", s, ErrBusy, placed) // the leader asks again
+		return nil, fmt.Errorf("structure %s: %w: %d replicas are being made", s, api.ErrBusy, placed) // the leader asks again
 	}
 	if err := h.joins.beginJoin(s, from, joinState{wanted: true, placed: true}); err != nil {
 		return nil, err
 	}
 	if len(h.joins.joinSlots) == cap(h.joins.joinSlots) { // the leader waits longer for who is busy
-		return nil, fmt.Errorf("structure %s: %w: the new replica waits for its turn", s, ErrBusy)
+		return nil, fmt.Errorf("structure %s: %w: the new replica waits for its turn", s, api.ErrBusy)
 	}
 	return &grouppb.PlaceResponse{}, nil
 }

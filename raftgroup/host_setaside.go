@@ -6,6 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -95,13 +96,13 @@ func (h *Host) replaceSetAside() {
 }
 
 // Quarantined lists the replicas here that were quarantined for contradicting their groups.
-func (h *Host) Quarantined() []Quarantine {
+func (h *Host) Quarantined() []api.Quarantine {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Clone(h.registry.quarantined)
 }
 
-func (reg *registry) KeepQuarantined(q Quarantine) {
+func (reg *registry) KeepQuarantined(q api.Quarantine) {
 	reg.host.mu.Lock()
 	defer reg.host.mu.Unlock()
 	reg.quarantined = append(reg.quarantined, q)
@@ -109,7 +110,7 @@ func (reg *registry) KeepQuarantined(q Quarantine) {
 
 // Conflicts lists the conflicts of the last ten minutes. Those of a replica that was quarantined
 // here are left out: Quarantined lists it.
-func (h *Host) Conflicts() []Conflict { return h.rt.Conflicts.List(h.env.Clock.Now()) }
+func (h *Host) Conflicts() []api.Conflict { return h.rt.Conflicts.List(h.env.Clock.Now()) }
 
 // explainConflict adds a disputed conflict to the error of a read that gave up.
 func (h *Host) explainConflict(s id.Structure, err error) error {

@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // spareTicks is how often a host names the nodes to stay connected with. It is also the pause after a failed dial.
@@ -39,7 +40,7 @@ type fellowVoters struct {
 	nodes    map[id.Node]bool
 }
 
-func (f fellowVoters) add(st *GroupStatus) {
+func (f fellowVoters) add(st *api.GroupStatus) {
 	if !st.Voter || st.IsLeader {
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestFellowVoters(t *testing.T) {
@@ -21,7 +22,7 @@ func TestFellowVoters(t *testing.T) {
 		"as the leader":            {[]id.Node{self, far, otherFar}, nil},
 		"without a vote of itself": {[]id.Node{far, near, otherFar}, nil},
 	} {
-		st := GroupStatus{LeaderNode: c.voters[0], IsLeader: c.voters[0] == self, Voter: slices.Contains(c.voters, self), Voters: map[id.Replica]id.Node{}}
+		st := api.GroupStatus{LeaderNode: c.voters[0], IsLeader: c.voters[0] == self, Voter: slices.Contains(c.voters, self), Voters: map[id.Replica]id.Node{}}
 		for i, node := range c.voters {
 			st.Voters[id.Replica(i+1)] = node
 		}

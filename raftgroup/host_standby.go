@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
@@ -18,7 +19,9 @@ import (
 var ErrNoStandby = errors.New("no standby")
 
 // StandbyObstacle says why a group with these options has no copy in one of Config.Sites, or returns "".
-func (h *Host) StandbyObstacle(o Options) string { return planner.StandbyObstacle(o, h.env.Sites()) }
+func (h *Host) StandbyObstacle(o api.Options) string {
+	return planner.StandbyObstacle(o, h.env.Sites())
+}
 
 // AwaitStandby waits until both of Config.Sites have stored all that a group had committed. hints are nodes that may
 // hold a replica. After each failed attempt it calls giveUp, and returns the result unless that is nil. stalled says
@@ -29,7 +32,7 @@ func (h *Host) AwaitStandby(ctx context.Context, g id.Group, hints []id.Node, gi
 	for {
 		resp, err := h.askStandby(ctx, g.Structure, hints, req)
 		switch {
-		case errors.Is(err, ErrUpgradeRequired):
+		case errors.Is(err, api.ErrUpgradeRequired):
 			return err
 		case resp.Obstacle != "":
 			return fmt.Errorf("%w: %s", ErrNoStandby, resp.Obstacle)
@@ -65,8 +68,8 @@ func (h *Host) askStandby(ctx context.Context, s id.Structure, hints []id.Node, 
 		req.Index = read.Index
 	}
 	err = h.env.Ask(ctx, leader, wire.MethodStandby, req, &resp)
-	if _, unanswered := errors.AsType[hostenv.CallError](err); err != nil && !unanswered && !errors.Is(err, ErrBusy) {
-		err = &UpgradeError{Structure: s, Nodes: []string{leader.String()}}
+	if _, unanswered := errors.AsType[hostenv.CallError](err); err != nil && !unanswered && !errors.Is(err, api.ErrBusy) {
+		err = &api.UpgradeError{Structure: s, Nodes: []string{leader.String()}}
 	}
 	return resp, err
 }
@@ -86,7 +89,7 @@ func (srv rpcServer) serveStandby(ctx context.Context, request []byte) (wire.Pro
 		}
 	})
 	if err != nil {
-		return nil, &wire.RemoteError{Kind: ErrBusy, Text: err.Error()}
+		return nil, &wire.RemoteError{Kind: api.ErrBusy, Text: err.Error()}
 	}
 	return body, nil
 }

@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Groups returns the status of every replica on this node. Where no leader says
 // why one waits, because none is known, or a node that leaves has not heard, Waits
 // says that.
-func (h *Host) Groups() []GroupStatus {
-	var out []GroupStatus
+func (h *Host) Groups() []api.GroupStatus {
+	var out []api.GroupStatus
 	e := h.explainer()
 	for st := range h.Statuses() {
 		one := *st
@@ -22,10 +23,10 @@ func (h *Host) Groups() []GroupStatus {
 }
 
 // GroupStatus is what Groups returns of the replica that serves a structure here.
-func (h *Host) GroupStatus(s id.Structure) (GroupStatus, bool) {
+func (h *Host) GroupStatus(s id.Structure) (api.GroupStatus, bool) {
 	g, here := h.registry.currentOf(s)
 	if !here {
-		return GroupStatus{}, false
+		return api.GroupStatus{}, false
 	}
 	st := g.Status()
 	e := h.explainer()
@@ -41,8 +42,8 @@ func (h *Host) News() uint64 { return h.rt.News.Load() }
 // those that are here when it begins. What it yields is shared by all callers:
 // nobody may change it, and a replica with news has another one. So ten thousand
 // replicas can be looked through every second.
-func (h *Host) Statuses() iter.Seq[*GroupStatus] {
-	return func(yield func(*GroupStatus) bool) {
+func (h *Host) Statuses() iter.Seq[*api.GroupStatus] {
+	return func(yield func(*api.GroupStatus) bool) {
 		for _, g := range h.registry.replicas() {
 			if !yield(g.SharedStatus()) {
 				return

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
@@ -48,7 +49,7 @@ func (s *stoppedReplicas) tickFailedLog() {
 	}
 	s.logFailed = true
 	groups := s.registry.replicas()
-	err := fmt.Errorf("%w: %w", ErrGroupFailed, s.env.Log.Failure())
+	err := fmt.Errorf("%w: %w", api.ErrGroupFailed, s.env.Log.Failure())
 	for _, g := range groups {
 		g.Post(replica.Stop{Cause: err})
 	}
@@ -58,7 +59,7 @@ func (s *stoppedReplicas) tickFailedLog() {
 // stopped, or cannot start again yet, or wait for their snapshot.
 func (s *stoppedReplicas) askForStopped() {
 	for _, g := range s.registry.replicas() {
-		if st := g.Status(); st.Failed || st.Role == RoleAwaitingSnapshot {
+		if st := g.Status(); st.Failed || st.Role == api.RoleAwaitingSnapshot {
 			members := hostenv.NodesOf(st.Voters)
 			for _, n := range hostenv.NodesOf(g.Genesis().Members) {
 				if !slices.Contains(members, n) {

@@ -42,7 +42,7 @@ func newSubscribers(h *Host) subscribers {
 // business (Prepare), and so is asking it for a replica, unless the
 // configuration says Join. For one that waits longer than half a minute, and is not
 // passive, the host asks by itself.
-func (h *Host) Subscribe(cfg SubscriptionConfig) (*Subscription, error) {
+func (h *Host) Subscribe(cfg api.SubscriptionConfig) (*Subscription, error) {
 	sub, err := h.subscribers.subscribe(cfg, func(s *replica.Session) { s.Start() }) // Close waits for ended
 	if err == nil && (*subscription.Subscription)(sub).Level() > grouplog.LevelBase {
 		h.rt.Time.Start() // its probes start the peers' clocks too, which a leader needs before it raises the level
@@ -51,10 +51,10 @@ func (h *Host) Subscribe(cfg SubscriptionConfig) (*Subscription, error) {
 }
 
 // subscribe adds a subscription and begins to serve it.
-func (ss *subscribers) subscribe(cfg SubscriptionConfig, serve func(*replica.Session)) (*Subscription, error) {
+func (ss *subscribers) subscribe(cfg api.SubscriptionConfig, serve func(*replica.Session)) (*Subscription, error) {
 	h := ss.host
 	if cfg.Provider == nil && cfg.Machine == nil {
-		return nil, fmt.Errorf("structure %s: %w", cfg.Structure, ErrNoProvider)
+		return nil, fmt.Errorf("structure %s: %w", cfg.Structure, api.ErrNoProvider)
 	}
 	if cfg.Keyring != nil && cfg.Keyring.Primary() == 0 {
 		return nil, fmt.Errorf("structure %s: %w: the keyring has no primary key", cfg.Structure, api.ErrInvalidKey)
@@ -207,7 +207,7 @@ func (ss *subscribers) serveWaiting() {
 // would report their proposals; and with a full window, nothing would see that they are unsubscribed.
 func (ss *subscribers) dismissWaiting() {
 	for _, s := range ss.waitingWhere(func(s *replica.Session) bool { return !s.Config().Passive }) {
-		s.Dismiss(fmt.Errorf("structure %s: %w: %w", s.Config().Structure, ErrGroupFailed, ss.host.env.Log.Failure()), s.Owed())
+		s.Dismiss(fmt.Errorf("structure %s: %w: %w", s.Config().Structure, api.ErrGroupFailed, ss.host.env.Log.Failure()), s.Owed())
 	}
 }
 
@@ -249,10 +249,10 @@ func (ss *subscribers) awaits(s id.Structure) bool {
 }
 
 // SubscriptionObstacles returns the current obstacles. The result belongs to the caller.
-func (h *Host) SubscriptionObstacles() SubscriptionObstacles {
+func (h *Host) SubscriptionObstacles() api.SubscriptionObstacles {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	o := SubscriptionObstacles{Failed: maps.Clone(h.subscribers.broken)}
+	o := api.SubscriptionObstacles{Failed: maps.Clone(h.subscribers.broken)}
 	for _, s := range h.subscribers.allAwaitedLocked() {
 		var last error
 		if j := h.joins.joining[s]; j != nil {
@@ -267,7 +267,7 @@ func (h *Host) SubscriptionObstacles() SubscriptionObstacles {
 }
 
 // Backlog returns how many of a replica's changes the slowest subscriber on this host has yet to apply or receive.
-func (h *Host) Backlog(st *GroupStatus) (changes uint64) {
+func (h *Host) Backlog(st *api.GroupStatus) (changes uint64) {
 	if st.Subscriptions == 0 {
 		return 0
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
 
@@ -23,9 +24,9 @@ const (
 
 // VacateError says what was left on a node that was to be vacated.
 type VacateError struct {
-	Left []GroupStatus // the replicas that are still here
-	Also string        // what else is still here, for people; "": nothing
-	Err  error         // why it was not waited for longer
+	Left []api.GroupStatus // the replicas that are still here
+	Also string            // what else is still here, for people; "": nothing
+	Err  error             // why it was not waited for longer
 }
 
 // Error lists what is left.
@@ -38,7 +39,7 @@ func (e *VacateError) Error() string {
 }
 
 // listed counts replicas of which something is so, and names the first.
-func listed(left []GroupStatus, so string) string {
+func listed(left []api.GroupStatus, so string) string {
 	text := fmt.Sprintf("%d replicas %s", len(left), so)
 	for i, g := range left {
 		if i == 3 {
@@ -69,7 +70,7 @@ func (e *VacateError) Unwrap() error { return e.Err }
 // the node takes replicas again, and those that have moved stay where they are.
 func (h *Host) Vacate(ctx context.Context) error {
 	if !h.env.Leaving.CompareAndSwap(false, true) {
-		return fmt.Errorf("vacate: %w", ErrLeaving)
+		return fmt.Errorf("vacate: %w", api.ErrLeaving)
 	}
 	err := h.vacate(ctx)
 	if err != nil {
@@ -112,7 +113,7 @@ func (h *Host) vacate(ctx context.Context) error {
 		}
 		err := h.env.Sleep(ctx, vacateInterval)
 		if err == nil && h.env.Ctx.Err() != nil {
-			err = ErrClosed
+			err = api.ErrClosed
 		}
 		if err != nil {
 			return &VacateError{Left: h.Groups(), Also: h.Unsettled(), Err: err}
@@ -148,7 +149,7 @@ func (h *Host) askWaits(turn int) int {
 
 // reportLeft says in the log what is still on a node that leaves, and of some of
 // its replicas, of others each time, why.
-func (h *Host) reportLeft(left []GroupStatus, turn int) int {
+func (h *Host) reportLeft(left []api.GroupStatus, turn int) int {
 	h.env.Logger.Info("leaving", "replicas still here", len(left), "also", h.Unsettled())
 	for range min(maxReported, len(left)) {
 		turn++
@@ -165,9 +166,9 @@ func (h *Host) Leaving() bool { return h.env.Leaving.Load() }
 func (h *Host) joinableLocked(s id.Structure) error {
 	switch {
 	case h.closed:
-		return fmt.Errorf("structure %s: %w", s, ErrClosed)
+		return fmt.Errorf("structure %s: %w", s, api.ErrClosed)
 	case h.env.Leaving.Load():
-		return fmt.Errorf("structure %s: %w", s, ErrLeaving)
+		return fmt.Errorf("structure %s: %w", s, api.ErrLeaving)
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -21,12 +22,12 @@ type ReplicaRecord struct {
 	Replica  id.Replica
 	Phase    string                 // PhaseStarted, or one beside it
 	First    map[id.Replica]id.Node // the members that the group was born with
-	Options  Options                // that it was born with
+	Options  api.Options            // that it was born with
 	Snapshot SnapshotRef            // the newest one held; zero: none
 	Previous SnapshotRef            // the one before
 	Created  time.Time
 	// Quarantine says why the replica is in PhaseQuarantined; nil in any other phase.
-	Quarantine *Quarantine
+	Quarantine *api.Quarantine
 }
 
 // DecodeReplica reads the metadata of a group in the log store.
@@ -59,7 +60,7 @@ type LogView struct {
 	Voters   map[id.Replica]id.Node
 	Outgoing map[id.Replica]id.Node // the voters before, while the membership changes
 	Learners map[id.Replica]id.Node
-	Options  Options
+	Options  api.Options
 	Sessions int
 	Deleted  bool
 	Clock    time.Time // the leader's clock

@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
@@ -18,7 +19,7 @@ import (
 
 // aloneHost starts a host on real files, and a group of which it has the only
 // replica.
-func aloneHost(b *testing.B) (*Host, Genesis) {
+func aloneHost(b *testing.B) (*Host, api.Genesis) {
 	b.Helper()
 	log, err := wal.Open(wal.Options{FS: vfs.OS{}, Dir: b.TempDir() + "/wal"})
 	if err != nil {
@@ -39,7 +40,7 @@ func aloneHost(b *testing.B) (*Host, Genesis) {
 		}
 	})
 	h.Start()
-	g := Genesis{Group: id.Group{Structure: id.Structure{7}}, Token: Token{1}, Members: map[id.Replica]id.Node{1: fixture.NodeN(1)}}
+	g := api.Genesis{Group: id.Group{Structure: id.Structure{7}}, Token: api.Token{1}, Members: map[id.Replica]id.Node{1: fixture.NodeN(1)}}
 	if err := h.Prepare(g); err != nil {
 		b.Fatal(err)
 	}
@@ -56,7 +57,7 @@ func BenchmarkLeader(b *testing.B) {
 	for _, window := range []int{1, 64, 1024} {
 		b.Run(fmt.Sprint(window), func(b *testing.B) {
 			h, g := aloneHost(b)
-			sub, err := h.Subscribe(SubscriptionConfig{Structure: g.Group.Structure, Provider: func() ([]byte, error) { return nil, nil }})
+			sub, err := h.Subscribe(api.SubscriptionConfig{Structure: g.Group.Structure, Provider: func() ([]byte, error) { return nil, nil }})
 			if err != nil {
 				b.Fatal(err)
 			}
@@ -111,7 +112,7 @@ func BenchmarkNeighbour(b *testing.B) {
 			h, g := aloneHost(b)
 			probe := subscribeAlone(b, h, g)
 			if beside != "nobody" {
-				other := Genesis{Group: id.Group{Structure: id.Structure{8}}, Token: Token{2}, Members: map[id.Replica]id.Node{1: fixture.NodeN(1)}}
+				other := api.Genesis{Group: id.Group{Structure: id.Structure{8}}, Token: api.Token{2}, Members: map[id.Replica]id.Node{1: fixture.NodeN(1)}}
 				foundAlone(b, h, other, 3)
 				disturb(b, h, beside, other)
 			}
@@ -132,9 +133,9 @@ func BenchmarkNeighbour(b *testing.B) {
 }
 
 // subscribeAlone subscribes, and waits until the first proposal is committed.
-func subscribeAlone(b *testing.B, h *Host, g Genesis) *Subscription {
+func subscribeAlone(b *testing.B, h *Host, g api.Genesis) *Subscription {
 	b.Helper()
-	sub, err := h.Subscribe(SubscriptionConfig{Structure: g.Group.Structure, Provider: func() ([]byte, error) { return nil, nil }})
+	sub, err := h.Subscribe(api.SubscriptionConfig{Structure: g.Group.Structure, Provider: func() ([]byte, error) { return nil, nil }})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -151,7 +152,7 @@ func subscribeAlone(b *testing.B, h *Host, g Genesis) *Subscription {
 	return nil
 }
 
-func foundAlone(b *testing.B, h *Host, g Genesis, birth uint64) {
+func foundAlone(b *testing.B, h *Host, g api.Genesis, birth uint64) {
 	b.Helper()
 	if err := h.Prepare(g); err != nil {
 		b.Fatal(err)
@@ -163,7 +164,7 @@ func foundAlone(b *testing.B, h *Host, g Genesis, birth uint64) {
 
 // disturb does to a structure what its neighbours must not feel, until the
 // benchmark ends.
-func disturb(b *testing.B, h *Host, how string, g Genesis) {
+func disturb(b *testing.B, h *Host, how string, g api.Genesis) {
 	b.Helper()
 	var work sync.WaitGroup
 	stop := make(chan struct{})

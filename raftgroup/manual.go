@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
@@ -51,7 +52,7 @@ func (m *Manual) Session() uint64 { return m.inner().Subscription().SessionID() 
 func (m *Manual) Describe() string { return m.inner().Describe() }
 
 // SubscribeManually adds a subscription that the caller drives.
-func (h *Host) SubscribeManually(cfg SubscriptionConfig) (*Manual, error) {
+func (h *Host) SubscribeManually(cfg api.SubscriptionConfig) (*Manual, error) {
 	var m *subscription.Manual
 	_, err := h.subscribers.subscribe(cfg, func(s *replica.Session) { m = subscription.NewManual(s.Subscription) })
 	return (*Manual)(m), err

@@ -40,7 +40,7 @@ func (h *Host) Tail(ctx context.Context, group id.Group, after, maxBytes uint64,
 		err = h.env.Ask(ctx, leader, wire.MethodEntries, req, &found)
 		tail.Entries, tail.Compacted = found.Entries, len(found.Entries) == 0 && found.Snapshot.GetIndex() > after
 		if err == nil && found.Hidden > 0 {
-			err = h.env.Sleep(ctx, min(time.Duration(found.Hidden), 2*MaxReadDelay))
+			err = h.env.Sleep(ctx, min(time.Duration(found.Hidden), 2*api.MaxReadDelay))
 		}
 		if err == nil && (len(tail.Entries) > 0 || tail.Compacted) {
 			return tail, nil
@@ -55,7 +55,7 @@ func (h *Host) Tail(ctx context.Context, group id.Group, after, maxBytes uint64,
 func (h *Host) StoreSnapshot(ctx context.Context, group id.Group, index uint64, content io.Reader) error {
 	g := h.registry.replica(group)
 	if g == nil {
-		return fmt.Errorf("group %s: %w", group, ErrUnknownGroup)
+		return fmt.Errorf("group %s: %w", group, api.ErrUnknownGroup)
 	}
 	return g.StoreSnapshot(ctx, index, content)
 }
@@ -87,7 +87,7 @@ func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m ReplayMachi
 }
 
 // NewEncryptedReplay is NewReplay with the structure's keyring, or with nil if it is not encrypted.
-func NewEncryptedReplay(from io.Reader, cluster id.Cluster, group id.Group, m ReplayMachine, ring *Keyring) (*Replay, error) {
+func NewEncryptedReplay(from io.Reader, cluster id.Cluster, group id.Group, m ReplayMachine, ring *api.Keyring) (*Replay, error) {
 	inner, err := export.NewReplay(from, cluster, group, m, ring)
 	if err != nil {
 		return nil, fmt.Errorf("structure %s: %w", group.Structure, err)
@@ -100,7 +100,7 @@ func (r *Replay) Apply(entry []byte) ([]any, error) { return r.inner.Apply(entry
 
 // Seal encrypts a change for a relay, which must propose it as the first change of that session.
 // See SubscriptionConfig.Relay.
-func (r *Replay) Seal(session SessionID, change []byte, random io.Reader) ([]byte, error) {
+func (r *Replay) Seal(session api.SessionID, change []byte, random io.Reader) ([]byte, error) {
 	return r.inner.Seal(uint64(session), change, filler(random))
 }
 
@@ -124,13 +124,13 @@ func (r *Replay) WriteSnapshot(to io.Writer, random io.Reader) error {
 }
 
 // Position covers the last entry.
-func (r *Replay) Position() Position { return r.inner.Position() }
+func (r *Replay) Position() api.Position { return r.inner.Position() }
 
 // FeatureLevel returns that of the group.
 func (r *Replay) FeatureLevel() uint32 { return uint32(r.inner.State().Level) }
 
 // Owner returns the node of a live session, or zero.
-func (r *Replay) Owner(session SessionID) id.Node {
+func (r *Replay) Owner(session api.SessionID) id.Node {
 	if s := r.inner.State().Sessions.Live[uint64(session)]; s != nil {
 		return s.Node
 	}

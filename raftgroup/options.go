@@ -20,4 +20,4 @@ var (
 )
 
 // DecodeOptions reads options as they were encoded; of nil, the zero ones.
-func DecodeOptions(m *grouppb.Options) Options { return grouplog.DecodeOptions(m) }
+func DecodeOptions(m *grouppb.Options) api.Options { return grouplog.DecodeOptions(m) }

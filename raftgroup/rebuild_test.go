@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/wal"
@@ -20,7 +21,7 @@ import (
 // later one is later.
 func TestPlanRebuild(t *testing.T) {
 	t.Parallel()
-	genesis := Genesis{Group: id.Group{Structure: id.Structure{1}, Incarnation: id.Incarnation{Birth: 7}}, Members: map[id.Replica]id.Node{1: fixture.NodeN(1), 2: fixture.NodeN(2)}}
+	genesis := api.Genesis{Group: id.Group{Structure: id.Structure{1}, Incarnation: id.Incarnation{Birth: 7}}, Members: map[id.Replica]id.Node{1: fixture.NodeN(1), 2: fixture.NodeN(2)}}
 	meta := grouppb.Replica{Version: 1, Replica: 2, Phase: grouppb.Replica_STARTED, Genesis: wire.EncodeGenesis(genesis)}
 	marshal := func() []byte {
 		data, err := meta.Marshal()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
@@ -48,12 +49,12 @@ func (l roundLog) Submit(updates []wal.Update, done func(error)) {
 
 type roundMessage struct {
 	from, to int
-	m        Message
+	m        api.Message
 }
 
 func (r *round) Now() time.Time { return r.now }
 
-func (n *roundNode) Send(to id.Node, m Message) error {
+func (n *roundNode) Send(to id.Node, m api.Message) error {
 	for _, o := range n.nodes {
 		if fixture.NodeN(o.number) == to {
 			n.sent = append(n.sent, roundMessage{n.number, o.number, m})
@@ -65,11 +66,11 @@ func (n *roundNode) Send(to id.Node, m Message) error {
 func (*roundNode) HasRoom(id.Node, id.Group, int, bool) bool { return true }
 func (*roundNode) Flush()                                    {}
 func (*roundNode) Holders(id.Structure) []id.Node            { return nil }
-func (*roundNode) Publish([]Hosted)                          {}
+func (*roundNode) Publish([]api.Hosted)                      {}
 
-func (n *roundNode) Nodes() (all []Node) {
+func (n *roundNode) Nodes() (all []api.Node) {
 	for _, o := range n.nodes {
-		all = append(all, Node{ID: fixture.NodeN(o.number), Incarnation: 1, DataCenter: fmt.Sprint(o.number), Capacity: 1})
+		all = append(all, api.Node{ID: fixture.NodeN(o.number), Incarnation: 1, DataCenter: fmt.Sprint(o.number), Capacity: 1})
 	}
 	return all
 }
@@ -171,7 +172,7 @@ func (r *round) found(structures int) (leaders []*Manual) {
 	leaders = make([]*Manual, structures)
 	var subs []*Manual
 	for i := range leaders {
-		g := Genesis{Group: id.Group{Structure: id.Structure{7, byte(i), byte(i >> 8)}}, Token: Token{1, byte(i), byte(i >> 8)}, Members: map[id.Replica]id.Node{1: fixture.NodeN(1), 2: fixture.NodeN(2), 3: fixture.NodeN(3)}}
+		g := api.Genesis{Group: id.Group{Structure: id.Structure{7, byte(i), byte(i >> 8)}}, Token: api.Token{1, byte(i), byte(i >> 8)}, Members: map[id.Replica]id.Node{1: fixture.NodeN(1), 2: fixture.NodeN(2), 3: fixture.NodeN(3)}}
 		for _, n := range r.nodes {
 			r.wait(func() error { return n.host.Prepare(g) })
 		}
@@ -179,7 +180,7 @@ func (r *round) found(structures int) (leaders []*Manual) {
 			r.wait(func() error { return n.host.StartPrepared(context.Background(), g.Token, id.Incarnation{Birth: 2}) })
 		}
 		for _, n := range r.nodes {
-			sub, err := n.host.SubscribeManually(SubscriptionConfig{Structure: g.Group.Structure, Provider: func() ([]byte, error) { return nil, nil }})
+			sub, err := n.host.SubscribeManually(api.SubscriptionConfig{Structure: g.Group.Structure, Provider: func() ([]byte, error) { return nil, nil }})
 			if err != nil {
 				r.b.Fatal(err)
 			}

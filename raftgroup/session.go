@@ -7,6 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lease"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
@@ -15,7 +16,7 @@ import (
 type Session lease.Lease
 
 // ID returns the ID under which state machines see the session.
-func (s *Session) ID() SessionID { return (*lease.Lease)(s).ID() }
+func (s *Session) ID() api.SessionID { return (*lease.Lease)(s).ID() }
 
 // Done is closed when the session is lost or closed.
 func (s *Session) Done() <-chan struct{} { return (*lease.Lease)(s).Done() }
@@ -41,7 +42,7 @@ func (s *Subscription) Session(ctx context.Context) (*Session, error) {
 // CheckSessionTTL returns ErrInvalidOptions if ttl is out of range.
 func CheckSessionTTL(ttl time.Duration) error {
 	if ttl < lease.MinTTL || ttl > lease.MaxTTL {
-		return fmt.Errorf("%w: session TTL %s, want %s to %s", ErrInvalidOptions, ttl, lease.MinTTL, lease.MaxTTL)
+		return fmt.Errorf("%w: session TTL %s, want %s to %s", api.ErrInvalidOptions, ttl, lease.MinTTL, lease.MaxTTL)
 	}
 	return nil
 }
@@ -55,7 +56,7 @@ func (h *Host) ExpireSessions(ctx context.Context) error {
 	var expired []*replica.Session
 	for _, s := range subs {
 		if s.Lease() != nil && !s.Config().Passive {
-			s.EndLease(ErrSessionEnded)
+			s.EndLease(api.ErrSessionEnded)
 			expired = append(expired, s)
 		}
 	}

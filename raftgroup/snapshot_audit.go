@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
@@ -31,7 +32,7 @@ func (h *Host) AuditSnapshots(from, limit uint) (next uint) {
 // MatchSnapshots checks that a snapshot store belongs to a log. Call it before starting a Host, which
 // removes the files that its log does not refer to. It returns ErrForeignSnapshots if other replicas' files
 // are in a replica's directory, and ErrSnapshotLost if all expected files are missing. It changes nothing.
-func MatchSnapshots(log LogStore, snaps *snapshot.Store) error {
+func MatchSnapshots(log api.LogStore, snaps *snapshot.Store) error {
 	found, missing := 0, 0
 	for _, st := range log.Groups() {
 		meta, genesis, err := wire.DecodeReplica(st.Meta)
@@ -47,7 +48,7 @@ func MatchSnapshots(log LogStore, snaps *snapshot.Store) error {
 			missing++
 		}
 		if s, ok := storedStructure(snaps, st.Group); ok && s != genesis.Group.Structure {
-			return fmt.Errorf("%w: %016x holds structure %s instead of %s", ErrForeignSnapshots, st.Group, s, genesis.Group.Structure)
+			return fmt.Errorf("%w: %016x holds structure %s instead of %s", api.ErrForeignSnapshots, st.Group, s, genesis.Group.Structure)
 		}
 	}
 	if found > 0 || missing == 0 {
@@ -59,15 +60,15 @@ func MatchSnapshots(log LogStore, snaps *snapshot.Store) error {
 	}
 	for _, f := range left {
 		if s, ok := storedStructure(snaps, f.Local); ok && f.Orphan {
-			return fmt.Errorf("%w: %016x holds structure %s, and this node's files are missing", ErrForeignSnapshots, f.Local, s)
+			return fmt.Errorf("%w: %016x holds structure %s, and this node's files are missing", api.ErrForeignSnapshots, f.Local, s)
 		}
 	}
-	return fmt.Errorf("%w for all %d replicas that have one", ErrSnapshotLost, missing)
+	return fmt.Errorf("%w for all %d replicas that have one", api.ErrSnapshotLost, missing)
 }
 
 // UnclaimedSnapshots returns the local numbers that have a complete snapshot but no replica in the log.
 // A Host removes their files when it starts.
-func UnclaimedSnapshots(log LogStore, snaps *snapshot.Store) (locals []uint64, _ error) {
+func UnclaimedSnapshots(log api.LogStore, snaps *snapshot.Store) (locals []uint64, _ error) {
 	left, err := snapfiles.FindFiles(log, snaps)
 	for _, f := range left {
 		if !f.Orphan {

@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"context"
 
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
 
@@ -60,7 +61,7 @@ func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, 
 
 // ProposeInSession is ProposeAndWait for a change that commits in the given session or never.
 // See copycat.Subscription.ProposeInSession.
-func (s *Subscription) ProposeInSession(ctx context.Context, session SessionID, change []byte) (any, error) {
+func (s *Subscription) ProposeInSession(ctx context.Context, session api.SessionID, change []byte) (any, error) {
 	if err := s.inner().RequireMachine(); err != nil {
 		return nil, err
 	}
@@ -71,7 +72,7 @@ func (s *Subscription) ProposeInSession(ctx context.Context, session SessionID, 
 }
 
 // CloseSession ends a session of any node, unless it has a TTL. See copycat.Subscription.CloseSession.
-func (s *Subscription) CloseSession(ctx context.Context, session SessionID) error {
+func (s *Subscription) CloseSession(ctx context.Context, session api.SessionID) error {
 	if err := s.inner().RequireMachine(); err != nil {
 		return err
 	}

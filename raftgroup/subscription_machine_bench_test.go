@@ -5,6 +5,8 @@ import (
 	"io"
 	"runtime"
 	"testing"
+
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // sink is a state machine that counts its changes off.
@@ -29,7 +31,7 @@ func BenchmarkStateMachine(b *testing.B) {
 		b.Run(fmt.Sprint(window), func(b *testing.B) {
 			h, g := aloneHost(b)
 			s := sink{make(chan struct{}, window)}
-			sub, err := h.Subscribe(SubscriptionConfig{Structure: g.Group.Structure, Machine: s})
+			sub, err := h.Subscribe(api.SubscriptionConfig{Structure: g.Group.Structure, Machine: s})
 			if err != nil {
 				b.Fatal(err)
 			}

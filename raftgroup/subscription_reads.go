@@ -12,27 +12,27 @@ import (
 var ErrForeignPosition = position.ErrForeignPosition
 
 // CheckHistory returns ErrForeignPosition unless p is of the same cluster, structure and incarnation as own.
-func CheckHistory(p, own Position) error {
+func CheckHistory(p, own api.Position) error {
 	return position.CheckHistory(position.PartsOf(p), position.PartsOf(own))
 }
 
 // ChangePosition returns the position of the nth change of a call, counted from 1. It precedes the call's own
 // position, which the last change keeps.
-func ChangePosition(call Position, n uint32) Position {
+func ChangePosition(call api.Position, n uint32) api.Position {
 	parts := position.PartsOf(call)
 	parts.Change = n
-	return Position(position.New(parts))
+	return api.Position(position.New(parts))
 }
 
 // EventPosition is ChangePosition for the nth event of a call or change.
-func EventPosition(of Position, n uint32) Position {
+func EventPosition(of api.Position, n uint32) api.Position {
 	parts := position.PartsOf(of)
 	parts.Event = n
-	return Position(position.New(parts))
+	return api.Position(position.New(parts))
 }
 
 // Position covers everything that the state machine has applied or is applying. It is zero at first.
-func (s *Subscription) Position() Position { return s.inner().Reads().Position() }
+func (s *Subscription) Position() api.Position { return s.inner().Reads().Position() }
 
 // ReadFresh returns when the state machine has applied all that was committed more than bound before the call.
 func (s *Subscription) ReadFresh(ctx context.Context, bound time.Duration) error {
@@ -45,7 +45,7 @@ func (s *Subscription) ReadFresh(ctx context.Context, bound time.Duration) error
 }
 
 // ReadAtLeast returns when the state machine has applied the entry of p. It needs no quorum.
-func (s *Subscription) ReadAtLeast(ctx context.Context, p Position) error {
+func (s *Subscription) ReadAtLeast(ctx context.Context, p api.Position) error {
 	if err := s.inner().RequireMachine(); err != nil {
 		return err
 	}

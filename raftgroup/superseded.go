@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/export"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -14,7 +15,7 @@ import (
 // ExportStored opens the export of a superseded or quarantined replica, given by its number in the log store. It needs
 // no host. The export reaches to the end of the log, so it may include changes that were never acknowledged: the stored
 // commit index can be far behind the true one. The error is ErrDeleted if the log ends with the structure's deletion.
-func ExportStored(ctx context.Context, log LogStore, snapshots *snapshot.Store, local uint64) (*Export, error) {
+func ExportStored(ctx context.Context, log api.LogStore, snapshots *snapshot.Store, local uint64) (*Export, error) {
 	x, err := export.OpenStored(ctx, log, snapshots, local)
 	if err != nil {
 		return nil, err
@@ -41,7 +42,7 @@ func (srv rpcServer) serveSharedPrefix(ctx context.Context, request []byte) (wir
 	}
 	g, found := srv.host.registry.find(superseded.Structure, superseded.Incarnation.Birth)
 	if !found || g.Key() == superseded {
-		return nil, fmt.Errorf("successor of group %s: %w", superseded, ErrUnknownGroup)
+		return nil, fmt.Errorf("successor of group %s: %w", superseded, api.ErrUnknownGroup)
 	}
 	return replica.Ask(ctx, g, replica.SharedPrefix{Request: &req})
 }

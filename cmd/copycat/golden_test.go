@@ -28,6 +28,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/golden"
 	"github.com/copycat-replication/copycat/internal/testing/testenv"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // withFlags returns a value with every field set, the zero value, and golden.Flags of the first.
@@ -48,7 +49,7 @@ func goldenStatus() nodestatus.Status {
 	there := nodestatus.Member{Voter: true, Alive: true, NodeID: s.NodeID, DataCenter: "oslo", Lag: new(uint64)}
 	s.Structures = append(s.Structures,
 		nodestatus.Structure{ID: catalog.ID.String(), Catalog: true, Role: "leader", Leader: s.NodeID, Key: 1, Members: []nodestatus.Member{there, {ReplacedIn: 1}}},
-		nodestatus.Structure{ID: "stopped", Role: string(raftgroup.RoleStopped), LastError: "two\nlines"},
+		nodestatus.Structure{ID: "stopped", Role: string(api.RoleStopped), LastError: "two\nlines"},
 		nodestatus.Structure{ID: "leaderless", Role: "candidate", Members: []nodestatus.Member{there, {Voter: true}, {Voter: true}}},
 	)
 	return s

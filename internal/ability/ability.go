@@ -9,7 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 )
 
-// Directory has all optional methods of a raftgroup.Directory and a catalog.Directory. Hosted is raftgroup.Hosted.
+// Directory has all optional methods of a api.Directory and a catalog.Directory. Hosted is api.Hosted.
 type Directory[Hosted any] interface {
 	Prober
 	Contacts
@@ -72,7 +72,7 @@ type Timelines interface {
 	Timeline() (number uint32, settled bool)
 }
 
-// Connector is a raftgroup.Network that can connect before there is a message. KeepConnected must not block. Its
+// Connector is a api.Network that can connect before there is a message. KeepConnected must not block. Its
 // effect lasts for a minute.
 type Connector interface{ KeepConnected(id.Node) }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog/catalogpb"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -66,10 +66,10 @@ func living(structure id.Structure, rec Record) (Record, error) {
 // before, by its own log. Doing it again changes nothing. ErrUnknown says that
 // there is no such incarnation.
 func (s *Service) Delete(ctx context.Context, structure id.Structure, birth uint64) error {
-	return s.client.markDeleted(ctx, structure, birth, &raftgroup.Leases{Ended: s.cfg.Clock.Now()}) // the TTLs are not known
+	return s.client.markDeleted(ctx, structure, birth, &api.Leases{Ended: s.cfg.Clock.Now()}) // the TTLs are not known
 }
 
-func (cl *client) markDeleted(ctx context.Context, structure id.Structure, birth uint64, leases *raftgroup.Leases) error {
+func (cl *client) markDeleted(ctx context.Context, structure id.Structure, birth uint64, leases *api.Leases) error {
 	res, err := cl.command(ctx, deleteCommand{structure: structure, birth: birth, leases: leases})
 	if err == nil && res.Outcome == Unknown {
 		err = fmt.Errorf("structure %s, born at %d: %w", structure, birth, ErrUnknown)
@@ -81,11 +81,11 @@ func (cl *client) markDeleted(ctx context.Context, structure id.Structure, birth
 // index in its own log. An older hint never replaces a newer one. ErrDeleted says that
 // the incarnation is deleted. A structure that the catalog does not know, because it was
 // rebuilt and has lost the record, is known from then on.
-func (s *Service) Describe(ctx context.Context, group id.Group, asOf uint64, members map[id.Replica]id.Node, options raftgroup.Options) error {
+func (s *Service) Describe(ctx context.Context, group id.Group, asOf uint64, members map[id.Replica]id.Node, options api.Options) error {
 	return s.client.describe(ctx, group, asOf, members, options)
 }
 
-func (cl *client) describe(ctx context.Context, group id.Group, asOf uint64, members map[id.Replica]id.Node, options raftgroup.Options) error {
+func (cl *client) describe(ctx context.Context, group id.Group, asOf uint64, members map[id.Replica]id.Node, options api.Options) error {
 	res, err := cl.command(ctx, updateCommand{structure: group.Structure, incarnation: group.Incarnation, asOf: asOf, members: members, options: &options})
 	switch {
 	case err != nil:

@@ -15,7 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog/catalogpb"
 	"github.com/copycat-replication/copycat/internal/majority"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -48,7 +48,7 @@ type creator struct {
 // ErrNoNodes, either with the context's error, and what is left behind is
 // settled by the nodes' sweepers. After Close it is ErrClosed.
 // The record may come from a lookup, and is then as old as a hint may be.
-func (s *Service) Birth(ctx context.Context, structure id.Structure, options raftgroup.Options, pick Picker) (Record, error) {
+func (s *Service) Birth(ctx context.Context, structure id.Structure, options api.Options, pick Picker) (Record, error) {
 	rec, _, err := s.creator.birth(ctx, structure, options, false, pick)
 	return rec, err
 }
@@ -57,7 +57,7 @@ func (s *Service) Birth(ctx context.Context, structure id.Structure, options raf
 // record) if somebody else's birth was first; what was deleted is created anew,
 // as another incarnation. Either way nobody who subscribes here after it gets
 // what was deleted.
-func (s *Service) Create(ctx context.Context, structure id.Structure, options raftgroup.Options, pick Picker) (Record, error) {
+func (s *Service) Create(ctx context.Context, structure id.Structure, options api.Options, pick Picker) (Record, error) {
 	rec, created, err := s.creator.birth(ctx, structure, options, true, pick)
 	if err != nil {
 		return Record{}, err
@@ -73,7 +73,7 @@ func (s *Service) Create(ctx context.Context, structure id.Structure, options ra
 // nothing that could: the next one may do better.
 var errNextAttempt = errors.New("attempt failed")
 
-func (cr *creator) birth(ctx context.Context, structure id.Structure, options raftgroup.Options, anew bool, pick Picker) (rec Record, created bool, err error) {
+func (cr *creator) birth(ctx context.Context, structure id.Structure, options api.Options, anew bool, pick Picker) (rec Record, created bool, err error) {
 	if structure.IsZero() || structure == ID || pick == nil {
 		return Record{}, false, fmt.Errorf("%w: birth of structure %s", ErrInvalid, structure)
 	}
@@ -114,7 +114,7 @@ func (cr *creator) birth(ctx context.Context, structure id.Structure, options ra
 type birth struct {
 	s         *creator
 	structure id.Structure
-	options   raftgroup.Options
+	options   api.Options
 	anew      bool      // also if it was deleted
 	silent    []id.Node // did not answer a prepare in this birth
 	insisted  bool      // the silent ones were asked again
@@ -162,7 +162,7 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 		}
 		return Record{}, false, fmt.Errorf("%w: %w", errNextAttempt, ErrNoNodes)
 	}
-	genesis := raftgroup.Genesis{Group: id.Group{Structure: b.structure}, Members: members, Options: b.options, Succession: rec.succession(b.reached)}
+	genesis := api.Genesis{Group: id.Group{Structure: b.structure}, Members: members, Options: b.options, Succession: rec.succession(b.reached)}
 	token, err := s.newToken(genesis, deferred)
 	if err != nil {
 		return Record{}, false, err
@@ -226,7 +226,7 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 }
 
 // newToken makes a token, and notes that this process is busy with it.
-func (cr *creator) newToken(genesis raftgroup.Genesis, deferred bool) (raftgroup.Token, error) {
+func (cr *creator) newToken(genesis api.Genesis, deferred bool) (api.Token, error) {
 	err := cr.random(genesis.Token[:])
 	t := genesis.Token
 	if err == nil && deferred {
@@ -240,9 +240,9 @@ func (cr *creator) newToken(genesis raftgroup.Genesis, deferred bool) (raftgroup
 }
 
 // holdToken keeps the sweeper away from a token until forgetToken.
-func (cr *creator) holdToken(t raftgroup.Token) { cr.active.Store(t, nil) }
+func (cr *creator) holdToken(t api.Token) { cr.active.Store(t, nil) }
 
-func (cr *creator) forgetToken(t raftgroup.Token) { cr.active.Delete(t) }
+func (cr *creator) forgetToken(t api.Token) { cr.active.Delete(t) }
 
 // chooseMembers leaves the silent nodes out. Where that means a single voter instead of three, whose commits are on one
 // disk until the group has grown, they are asked once more: a call may be lost, or a disk stall.
@@ -325,7 +325,7 @@ func (e *env) atOnce(n int, f func(i int)) {
 // did not. Each is asked once under a token: an answer then means that no copy
 // of the request is still on its way, to make the replica again when it has
 // long been started and moved elsewhere.
-func (cr *creator) prepareAll(ctx context.Context, genesis raftgroup.Genesis) (failed map[id.Node]error) {
+func (cr *creator) prepareAll(ctx context.Context, genesis api.Genesis) (failed map[id.Node]error) {
 	var mu sync.Mutex
 	failed = make(map[id.Node]error)
 	cr.each(preparedMembers(genesis), func(node id.Node) {
@@ -338,7 +338,7 @@ func (cr *creator) prepareAll(ctx context.Context, genesis raftgroup.Genesis) (f
 	return failed
 }
 
-func (cr *creator) prepareOn(ctx context.Context, node id.Node, genesis raftgroup.Genesis) error {
+func (cr *creator) prepareOn(ctx context.Context, node id.Node, genesis api.Genesis) error {
 	ctx, cancel := cr.tasks.Within(ctx, cr.cfg.CallTimeout)
 	defer cancel()
 	if node == cr.cfg.Node {
@@ -349,7 +349,7 @@ func (cr *creator) prepareOn(ctx context.Context, node id.Node, genesis raftgrou
 
 // prepareWithin is prepareHere for who cannot wait for a disk that hangs. A replica that is there later is
 // swept.
-func (cr *creator) prepareWithin(ctx context.Context, genesis raftgroup.Genesis) error {
+func (cr *creator) prepareWithin(ctx context.Context, genesis api.Genesis) error {
 	var err error
 	done := make(chan struct{})
 	if !cr.spawn(func() { defer close(done); err = cr.prepareHere(genesis) }) {
@@ -364,7 +364,7 @@ func (cr *creator) prepareWithin(ctx context.Context, genesis raftgroup.Genesis)
 // startAll starts every member's replica, in the background, and waits for a
 // majority. A node that is not reached within the patience asks the catalog
 // itself.
-func (cr *creator) startAll(ctx context.Context, genesis raftgroup.Genesis, born id.Incarnation) {
+func (cr *creator) startAll(ctx context.Context, genesis api.Genesis, born id.Incarnation) {
 	var mu sync.Mutex // guards left and need
 	members := preparedMembers(genesis)
 	left, need := len(members), majority.Of(len(genesis.Members))
@@ -390,7 +390,7 @@ func (cr *creator) startAll(ctx context.Context, genesis raftgroup.Genesis, born
 
 // startOn starts one replica; starting it again is harmless, so it is tried
 // for as long as its own node leaves it to us.
-func (cr *creator) startOn(node id.Node, genesis raftgroup.Genesis, born id.Incarnation) bool {
+func (cr *creator) startOn(node id.Node, genesis api.Genesis, born id.Incarnation) bool {
 	ctx, cancel := cr.tasks.Within(cr.ctx, cr.cfg.Patience)
 	defer cancel()
 	structure := genesis.Group.Structure
@@ -416,7 +416,7 @@ func (cr *creator) startOn(node id.Node, genesis raftgroup.Genesis, born id.Inca
 
 // discardAll removes what was prepared under a token that can never succeed.
 // It is tried once, in the background: what is missed is swept.
-func (cr *creator) discardAll(genesis raftgroup.Genesis) {
+func (cr *creator) discardAll(genesis api.Genesis) {
 	cr.spawn(func() {
 		ctx, cancel := cr.tasks.Within(cr.ctx, cr.cfg.CallTimeout)
 		defer cancel()

@@ -14,7 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 var (
@@ -84,7 +84,7 @@ func (w *world) birthOfAll(s id.Structure, rng *rand.Rand, patient func() bool) 
 			ctx, cancel := context.WithTimeout(w.t.Context(), limit)
 			defer cancel()
 			<-barrier
-			rec, err := w.on(i).svc.Birth(ctx, s, raftgroup.Options{}, w.pick(i))
+			rec, err := w.on(i).svc.Birth(ctx, s, api.Options{}, w.pick(i))
 			switch {
 			case err == nil:
 				mu.Lock()

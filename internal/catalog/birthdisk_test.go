@@ -13,7 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestNoBirthOnAFullDisk: the node that is picked first for a new structure's only voter has no room.
@@ -26,7 +26,7 @@ func TestNoBirthOnAFullDisk(t *testing.T) {
 		full := w.c.Nodes[1]
 		full.FS.SetCapacity(full.FS.Used())
 		s := rig.Structure(9)
-		rec, err := w.on(0).svc.Create(t.Context(), s, raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{full.ID, w.c.Nodes[0].ID} })
+		rec, err := w.on(0).svc.Create(t.Context(), s, api.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{full.ID, w.c.Nodes[0].ID} })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +56,7 @@ func TestBirthBesideADiskThatHangs(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		began := time.Now()
-		_, err := w.on(2).svc.Create(ctx, rig.Structure(9), raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[2].ID, w.c.Nodes[0].ID} })
+		_, err := w.on(2).svc.Create(ctx, rig.Structure(9), api.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[2].ID, w.c.Nodes[0].ID} })
 		if took := time.Since(began); took > time.Minute {
 			t.Errorf("took %v: %v", took, err)
 		}
@@ -74,7 +74,7 @@ func TestNodesArePickedAfterTheLookup(t *testing.T) {
 		late := false // at a node that has no replica of the catalog
 		for i := range w.c.Nodes {
 			began, pick := time.Now(), w.pick(i)
-			if _, err := w.on(i).svc.Create(t.Context(), rig.Structure(uint64(10+i)), raftgroup.Options{}, func([]id.Node) []id.Node {
+			if _, err := w.on(i).svc.Create(t.Context(), rig.Structure(uint64(10+i)), api.Options{}, func([]id.Node) []id.Node {
 				late = late || time.Since(began) >= 50*time.Millisecond
 				return pick(nil)
 			}); err != nil {
@@ -100,13 +100,13 @@ func TestBirthsWithoutNodesKeepNoneOut(t *testing.T) {
 		defer cancel()
 		for i := range uint64(300) {
 			waiting.Go(func() {
-				if _, err := w.on(0).svc.Create(ctx, rig.Structure(100+i), raftgroup.Options{}, func([]id.Node) []id.Node { return nil }); !errors.Is(err, catalog.ErrNoNodes) {
+				if _, err := w.on(0).svc.Create(ctx, rig.Structure(100+i), api.Options{}, func([]id.Node) []id.Node { return nil }); !errors.Is(err, catalog.ErrNoNodes) {
 					t.Errorf("without nodes: %v", err)
 				}
 			})
 		}
 		synctest.Wait()
-		w.born(rig.Structure(99), raftgroup.Options{})
+		w.born(rig.Structure(99), api.Options{})
 	})
 }
 
@@ -126,7 +126,7 @@ func TestBirthBesideADiskThatStalls(t *testing.T) {
 				return nil
 			})
 			time.AfterFunc(stall, func() { close(works) })
-			rec, err := w.on(0).svc.Create(t.Context(), rig.Structure(9), raftgroup.Options{}, w.pick(0))
+			rec, err := w.on(0).svc.Create(t.Context(), rig.Structure(9), api.Options{}, w.pick(0))
 			if err != nil || len(rec.Members) != voters {
 				t.Errorf("with a stall of %s: %d voters, %v; want %d", stall, len(rec.Members), err, voters)
 			}
@@ -156,7 +156,7 @@ func TestBirthBesideOneLateAndOneDead(t *testing.T) {
 				left = slices.Clone(without)
 				return slices.Insert([]id.Node{w.c.Nodes[0].ID, dead, w.c.Nodes[1].ID}, rank, late.ID)
 			}
-			if rec, err := w.on(0).svc.Create(t.Context(), rig.Structure(9), raftgroup.Options{}, pick); err != nil || len(rec.Members) != 3 {
+			if rec, err := w.on(0).svc.Create(t.Context(), rig.Structure(9), api.Options{}, pick); err != nil || len(rec.Members) != 3 {
 				t.Errorf("the late one at %d: %d voters, %v", rank, len(rec.Members), err)
 			}
 			if !slices.Equal(left, []id.Node{dead}) {

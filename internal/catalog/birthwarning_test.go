@@ -12,7 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // blameCount counts the log lines that blame a peer for a failed creation.
@@ -33,7 +33,7 @@ func TestCanceledCreationBlamesNoPeer(t *testing.T) {
 		w.c.Net.SetLatency(50 * time.Millisecond)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		_, err := w.on(0).svc.Birth(ctx, rig.Structure(9), raftgroup.Options{}, func([]id.Node) []id.Node {
+		_, err := w.on(0).svc.Birth(ctx, rig.Structure(9), api.Options{}, func([]id.Node) []id.Node {
 			time.AfterFunc(10*time.Millisecond, cancel) // while the peers are being asked
 			return w.all()
 		})
@@ -43,7 +43,7 @@ func TestCanceledCreationBlamesNoPeer(t *testing.T) {
 
 		nodes := w.all()
 		w.crash(2)
-		if _, err := w.on(0).svc.Birth(t.Context(), rig.Structure(10), raftgroup.Options{}, func([]id.Node) []id.Node { return nodes }); err != nil || blamed.Load() == 0 {
+		if _, err := w.on(0).svc.Birth(t.Context(), rig.Structure(10), api.Options{}, func([]id.Node) []id.Node { return nodes }); err != nil || blamed.Load() == 0 {
 			t.Errorf("%d warnings about a node that is down: %v", blamed.Load(), err)
 		}
 	})

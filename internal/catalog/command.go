@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog/catalogpb"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Commands, snapshots and calls begin with a magic byte each, so that stray
@@ -37,9 +38,9 @@ type command interface {
 
 type createCommand struct {
 	structure id.Structure
-	token     raftgroup.Token
+	token     api.Token
 	members   map[id.Replica]id.Node
-	options   raftgroup.Options
+	options   api.Options
 	basis     uint64
 	after     uint64 // birth of the deleted incarnation that it is to follow
 	strict    bool   // what was deleted stays so, unless after names it: from version 2
@@ -48,13 +49,13 @@ type createCommand struct {
 
 type abandonCommand struct {
 	structure id.Structure
-	token     raftgroup.Token
+	token     api.Token
 }
 
 type deleteCommand struct {
 	structure id.Structure
 	birth     uint64
-	leases    *raftgroup.Leases
+	leases    *api.Leases
 }
 
 type updateCommand struct {
@@ -62,7 +63,7 @@ type updateCommand struct {
 	incarnation id.Incarnation
 	members     map[id.Replica]id.Node
 	asOf        uint64
-	options     *raftgroup.Options // nil: version 1
+	options     *api.Options // nil: version 1
 }
 
 type advanceCommand struct{ by uint64 }
@@ -164,7 +165,7 @@ func decodeDelete(m *catalogpb.Delete) (command, error) {
 	if err == nil && m.Birth == 0 {
 		err = fmt.Errorf("%w: delete without a birth", ErrInvalid)
 	}
-	return deleteCommand{structure: s, birth: m.Birth, leases: raftgroup.DecodeLeases(m.Leases)}, err
+	return deleteCommand{structure: s, birth: m.Birth, leases: api.DecodeLeases(m.Leases)}, err
 }
 
 func decodeUpdate(m *catalogpb.UpdateMembers, version byte) (command, error) {

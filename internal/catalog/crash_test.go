@@ -13,7 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // loss is how one round loses its victim.
@@ -103,7 +103,7 @@ func (w *world) lose(victim int, s id.Structure, l loss) bool {
 			}
 		}
 		wg.Go(func() {
-			rec, err := svc.Birth(own, s, raftgroup.Options{}, w.pick(i))
+			rec, err := svc.Birth(own, s, api.Options{}, w.pick(i))
 			if err != nil && i != victim {
 				w.t.Errorf("seed %d: %+v: birth on node %s: %v", w.c.Seed, l, n.DataCenter, err)
 			}
@@ -147,7 +147,7 @@ func (w *world) agreed(s id.Structure, victim int, told []catalog.Record) catalo
 	other := (victim + 1) % len(w.c.Nodes)
 	ctx, cancel := context.WithTimeout(w.t.Context(), 5*time.Minute)
 	defer cancel()
-	rec, err := w.on(other).svc.Birth(ctx, s, raftgroup.Options{}, w.pick(other))
+	rec, err := w.on(other).svc.Birth(ctx, s, api.Options{}, w.pick(other))
 	if err != nil {
 		w.t.Fatalf("seed %d: birth after the loss: %v", w.c.Seed, err)
 	}

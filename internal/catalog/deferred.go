@@ -7,14 +7,14 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Deferral lets a structure start with three voters while only two nodes answer, or are near.
 // See "Deferred voters" in the package comment.
 type Deferral interface {
 	// Voters lists, best first, the nodes that may get a deferred voter, including those that are down.
-	Voters(raftgroup.Options) []id.Node
+	Voters(api.Options) []id.Node
 	// Claim durably records that this node creates its deferred voters of these
 	// Incarnation.Birth numbers. It returns those that it has never returned before, in any process.
 	Claim(births []uint64) ([]uint64, error)
@@ -25,7 +25,7 @@ const deferredReplica id.Replica = 3
 
 // geneses is what an Engine may know beside. See raftgroup.Host.Genesis.
 type geneses interface {
-	Genesis(id.Group) (raftgroup.Genesis, bool)
+	Genesis(id.Group) (api.Genesis, bool)
 }
 
 // deferFarthest makes the member across the longest WAN link the deferred one, unless it is needed for a majority
@@ -62,7 +62,7 @@ func (b *birth) deferredMembers(nodes []id.Node) map[id.Replica]id.Node {
 // seal returns the token of a genesis with its second half replaced by a hash of everything else.
 // A sealed token marks a creation with a deferred voter. It also proves that a record still has the
 // initial options, which every replica must start from.
-func seal(g raftgroup.Genesis) (raftgroup.Token, error) {
+func seal(g api.Genesis) (api.Token, error) {
 	half := g.Token[len(g.Token)/2:]
 	clear(half)
 	g.Options, g.Succession = g.Options.WithDefaults(), nil // older builds do not hash it
@@ -73,13 +73,13 @@ func seal(g raftgroup.Genesis) (raftgroup.Token, error) {
 	return g.Token, err
 }
 
-func isSealed(g raftgroup.Genesis) bool {
+func isSealed(g api.Genesis) bool {
 	token, err := seal(g)
 	return err == nil && token == g.Token
 }
 
 // preparedMembers are the first members that the creator prepares and starts: all but a deferred one.
-func preparedMembers(g raftgroup.Genesis) map[id.Replica]id.Node {
+func preparedMembers(g api.Genesis) map[id.Replica]id.Node {
 	members := maps.Clone(g.Members)
 	if isSealed(g) {
 		delete(members, deferredReplica)
@@ -88,7 +88,7 @@ func preparedMembers(g raftgroup.Genesis) map[id.Replica]id.Node {
 }
 
 // defersTo reports whether a genesis has a deferred voter on a node.
-func defersTo(g raftgroup.Genesis, node id.Node) bool {
+func defersTo(g api.Genesis, node id.Node) bool {
 	return g.Members[deferredReplica] == node && isSealed(g)
 }
 
@@ -100,10 +100,10 @@ func (r Record) DefersTo(node id.Node) bool {
 
 // deferredGenesis returns the genesis of a group that has a deferred voter on a node, and zero for any other group.
 // The record is from a catalog at index. It settles nothing if that is behind, or if the options may have changed.
-func (r Record) deferredGenesis(g id.Group, index uint64, node id.Node) (_ raftgroup.Genesis, settled bool) {
+func (r Record) deferredGenesis(g id.Group, index uint64, node id.Node) (_ api.Genesis, settled bool) {
 	if !r.Lives() || r.Group() != g || r.Members[deferredReplica] != node || r.Hint != nil && r.Hint[deferredReplica] != node {
-		return raftgroup.Genesis{}, index >= g.Incarnation.Birth
+		return api.Genesis{}, index >= g.Incarnation.Birth
 	}
-	genesis := raftgroup.Genesis{Group: g, Members: r.Members, Options: r.Options, Token: r.Token, Succession: r.succession(r.Incarnation.Birth)}
+	genesis := api.Genesis{Group: g, Members: r.Members, Options: r.Options, Token: r.Token, Succession: r.succession(r.Incarnation.Birth)}
 	return genesis, r.Hint == nil || isSealed(genesis)
 }

@@ -7,12 +7,13 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Genesis passes on the optional method by which a member tells a deferred voter what to start from.
-func (e deadlyEngine) Genesis(g id.Group) (raftgroup.Genesis, bool) {
+func (e deadlyEngine) Genesis(g id.Group) (api.Genesis, bool) {
 	return e.Engine.(interface {
-		Genesis(id.Group) (raftgroup.Genesis, bool)
+		Genesis(id.Group) (api.Genesis, bool)
 	}).Genesis(g)
 }
 
@@ -33,7 +34,7 @@ func TestDeferredVoterStartsFromTheInitialOptions(t *testing.T) {
 		first, third := w.c.Nodes[0], w.c.Nodes[2]
 		w.stop(2)
 		rec := w.createOnAll()
-		change := raftgroup.OptionsChange{Options: raftgroup.Options{SnapshotEntries: 77}, Fields: []raftgroup.Option{raftgroup.OptionSnapshotEntries}}
+		change := api.OptionsChange{Options: api.Options{SnapshotEntries: 77}, Fields: []api.Option{api.OptionSnapshotEntries}}
 		if _, err := first.Host.Alter(t.Context(), rec.Structure, change); err != nil {
 			t.Fatal(err)
 		}
@@ -60,8 +61,8 @@ func TestLostFarVoterIsNotRecreated(t *testing.T) {
 		far := s.c.Nodes[2]
 		s.stop(2)
 		s.startIgnoringUnhosted(2) // a message that overtook the creator's request would lead to a claim by chance
-		structure, _ := s.open(0, raftgroup.Options{})
-		var st raftgroup.GroupStatus
+		structure, _ := s.open(0, api.Options{})
+		var st api.GroupStatus
 		s.c.Wait(time.Minute, "a voter in c", func() bool {
 			st, _ = far.Host.GroupStatus(structure)
 			return st.Voter && st.Applied > 0

@@ -11,7 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog/catalogpb"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -39,17 +39,17 @@ type deferredVoters struct {
 
 // voterCheck is a request to create a group's deferred voter, if this node has one.
 type voterCheck struct {
-	genesis raftgroup.Genesis // only its Group, until it is known
-	err     error             // set before done is closed
+	genesis api.Genesis // only its Group, until it is known
+	err     error       // set before done is closed
 	done    chan struct{}
 }
 
 // Unhosted notes that a message arrived for a group without a replica here, which may
 // be meant for a deferred voter. It does not block; see raftgroup.Config.Unhosted.
-func (s *Service) Unhosted(g id.Group) { s.deferred.enqueue(raftgroup.Genesis{Group: g}) }
+func (s *Service) Unhosted(g id.Group) { s.deferred.enqueue(api.Genesis{Group: g}) }
 
 // StartDeferred implements raftgroup.Config.StartDeferred.
-func (s *Service) StartDeferred(ctx context.Context, genesis raftgroup.Genesis) error {
+func (s *Service) StartDeferred(ctx context.Context, genesis api.Genesis) error {
 	check := s.deferred.enqueue(genesis)
 	if err := s.tasks.Await(ctx, check.done); err != nil {
 		return err
@@ -57,7 +57,7 @@ func (s *Service) StartDeferred(ctx context.Context, genesis raftgroup.Genesis) 
 	return check.err
 }
 
-func (d *deferredVoters) enqueue(genesis raftgroup.Genesis) *voterCheck {
+func (d *deferredVoters) enqueue(genesis api.Genesis) *voterCheck {
 	g, known := genesis.Group, genesis.Members != nil
 	if d.cfg.Deferral == nil || g.Structure == ID || g.Incarnation.Recovery != 0 || known && !defersTo(genesis, d.cfg.Node) {
 		return endedCheck(nil)
@@ -122,7 +122,7 @@ func (d *deferredVoters) round(checks []*voterCheck) {
 			c.genesis, c.err = d.findGenesis(c.genesis.Group)
 		}
 	})
-	due := make(map[uint64]raftgroup.Genesis)
+	due := make(map[uint64]api.Genesis)
 	for _, c := range checks {
 		if defersTo(c.genesis, d.cfg.Node) {
 			due[c.birth()] = c.genesis
@@ -151,7 +151,7 @@ func (d *deferredVoters) hosts(g id.Group) bool {
 
 // findGenesis returns a group's genesis, or zero if the group has no deferred voter here. The catalog's record
 // usually settles that. The members are asked if it is missing, or if the options have changed since the creation.
-func (d *deferredVoters) findGenesis(g id.Group) (raftgroup.Genesis, error) {
+func (d *deferredVoters) findGenesis(g id.Group) (api.Genesis, error) {
 	rec, index, _ := d.follower.localRecord(g.Structure) // zero without a replica of the catalog
 	if genesis, settled := rec.deferredGenesis(g, index, d.cfg.Node); settled {
 		return genesis, nil
@@ -163,10 +163,10 @@ func (d *deferredVoters) findGenesis(g id.Group) (raftgroup.Genesis, error) {
 	if timeline, _ := d.timeline(); Predates(g.Incarnation, timeline) {
 		holders = nil // a member may be in the abandoned history
 	}
-	found := make([]*raftgroup.Genesis, len(holders)+1)
+	found := make([]*api.Genesis, len(holders)+1)
 	recorded := index >= g.Incarnation.Birth
 	d.atOnce(len(found), func(i int) {
-		var genesis raftgroup.Genesis
+		var genesis api.Genesis
 		var settled bool
 		if i < len(holders) {
 			genesis, settled = d.askGenesis(ctx, holders[i], g)
@@ -185,16 +185,16 @@ func (d *deferredVoters) findGenesis(g id.Group) (raftgroup.Genesis, error) {
 		}
 	}
 	if recorded { // older members do not tell, so the leader has to replace the voter
-		return raftgroup.Genesis{}, nil
+		return api.Genesis{}, nil
 	}
-	return raftgroup.Genesis{}, errUndecided
+	return api.Genesis{}, errUndecided
 }
 
-func (d *deferredVoters) askGenesis(ctx context.Context, node id.Node, g id.Group) (_ raftgroup.Genesis, ok bool) {
+func (d *deferredVoters) askGenesis(ctx context.Context, node id.Node, g id.Group) (_ api.Genesis, ok bool) {
 	var answer catalogpb.PrepareRequest
 	err := d.call(ctx, node, methodGenesis, &catalogpb.StartRequest{Structure: g.Structure[:], Birth: g.Incarnation.Birth}, &answer)
 	if err != nil {
-		return raftgroup.Genesis{}, false
+		return api.Genesis{}, false
 	}
 	genesis, err := decodeGenesis(answer.Genesis)
 	genesis.Group = g
@@ -212,10 +212,10 @@ func (s *Service) serveGenesis(m *catalogpb.StartRequest) (protoMessage, error) 
 			return &catalogpb.PrepareRequest{Genesis: encodeGenesis(genesis)}, nil
 		}
 	}
-	return nil, fmt.Errorf("structure %s: %w", structure, raftgroup.ErrUnknownGroup)
+	return nil, fmt.Errorf("structure %s: %w", structure, api.ErrUnknownGroup)
 }
 
-func (d *deferredVoters) startClaimed(genesis raftgroup.Genesis) {
+func (d *deferredVoters) startClaimed(genesis api.Genesis) {
 	ctx, cancel := d.tasks.Within(d.ctx, d.cfg.CallTimeout)
 	defer cancel()
 	g := genesis.Group

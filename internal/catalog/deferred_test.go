@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // memoryDeferral keeps a node's claims across its restarts.
@@ -22,7 +23,7 @@ type memoryDeferral struct {
 	claims datadir.Claims
 }
 
-func (d *memoryDeferral) Voters(raftgroup.Options) []id.Node { return d.nodes }
+func (d *memoryDeferral) Voters(api.Options) []id.Node { return d.nodes }
 
 func (d *memoryDeferral) Claim(births []uint64) (claimed []uint64, _ error) {
 	d.mu.Lock()
@@ -49,14 +50,14 @@ func (w *world) allowDeferral() {
 		tune(cfg)
 		i := slices.Index(w.all(), cfg.Node)
 		cfg.Unhosted = func(g id.Group) { w.on(i).svc.Unhosted(g) }
-		cfg.StartDeferred = func(ctx context.Context, g raftgroup.Genesis) error { return w.on(i).svc.StartDeferred(ctx, g) }
+		cfg.StartDeferred = func(ctx context.Context, g api.Genesis) error { return w.on(i).svc.StartDeferred(ctx, g) }
 	}
 }
 
 // createOnAll creates a structure whose third voter is on the third node.
 func (w *world) createOnAll() catalog.Record {
 	w.t.Helper()
-	rec, err := w.on(0).svc.Create(w.t.Context(), rig.Structure(1), raftgroup.Options{}, func([]id.Node) []id.Node { return w.all() })
+	rec, err := w.on(0).svc.Create(w.t.Context(), rig.Structure(1), api.Options{}, func([]id.Node) []id.Node { return w.all() })
 	if err != nil || len(rec.Members) != 3 {
 		w.t.Fatalf("seed %d: created on %v: %v", w.c.Seed, rec.Members, err)
 	}

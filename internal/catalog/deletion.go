@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // How a node gets rid of replicas of what was deleted, also if it was away.
@@ -82,7 +82,7 @@ func (s *Service) DeleteRecord(ctx context.Context, rec Record) error {
 }
 
 // endedHere returns the status of the replica here if it has applied the deletion of a record's group, or nil.
-func (e *env) endedHere(rec Record) *raftgroup.GroupStatus {
+func (e *env) endedHere(rec Record) *api.GroupStatus {
 	for g := range e.cfg.Engine.Statuses() {
 		if g.Deleted && g.Group == rec.Group() {
 			return g
@@ -103,7 +103,7 @@ const marksPerSweep = 32 * perSweep
 
 // findMarks notes which groups have ended, and of which the catalog knows that already. It mostly does,
 // from who has deleted them; and a program may delete many more than a sweep may commit.
-func (sw *sweeper) findMarks(st *sweepState, groups []*raftgroup.GroupStatus, now time.Time) error {
+func (sw *sweeper) findMarks(st *sweepState, groups []*api.GroupStatus, now time.Time) error {
 	var open []id.Group
 	for _, g := range groups {
 		if st.ended[g.Group] == nil {
@@ -144,7 +144,7 @@ func (sw *sweeper) findMarks(st *sweepState, groups []*raftgroup.GroupStatus, no
 
 // finishDeletions is finishDeletion for all groups here that have ended, and removes the replicas that
 // may go. The error is that of a catalog which does not answer.
-func (sw *sweeper) finishDeletions(st *sweepState, groups []*raftgroup.GroupStatus, now time.Time) error {
+func (sw *sweeper) finishDeletions(st *sweepState, groups []*api.GroupStatus, now time.Time) error {
 	silent := sw.findMarks(st, groups, now)
 	var done []id.Group
 	for _, g := range groups {
@@ -167,7 +167,7 @@ func (sw *sweeper) finishDeletions(st *sweepState, groups []*raftgroup.GroupStat
 
 // finishDeletion marks the record of a group that has ended, and reports whether nobody needs
 // the replica here any more.
-func (sw *sweeper) finishDeletion(st *sweepState, g *raftgroup.GroupStatus) (bool, error) {
+func (sw *sweeper) finishDeletion(st *sweepState, g *api.GroupStatus) (bool, error) {
 	ended := st.ended[g.Group]
 	ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
 	defer cancel()
@@ -219,7 +219,7 @@ func (sw *sweeper) checkLeaderless(g id.Group) (deleted bool, err error) {
 	case born > g.Incarnation.Birth:
 		// The catalog was rebuilt or rolled back in between, and may have lost that this one
 		// lives: that another one was born is no proof of its deletion.
-		err := fmt.Errorf("group %s: %w: born at %d; kept for the operator", g, raftgroup.ErrOtherLife, born)
+		err := fmt.Errorf("group %s: %w: born at %d; kept for the operator", g, api.ErrOtherLife, born)
 		sw.cfg.Engine.Warn(g, err)
 		sw.duplicates.note(g, rec)
 		return false, err

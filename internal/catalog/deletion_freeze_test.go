@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // removingEngine counts the replicas that it is to remove.
@@ -30,12 +30,12 @@ func TestConsumerThatStoodStill(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.cancel()
-	g := &raftgroup.GroupStatus{Group: id.Group{Structure: structure(1)}, Deleted: true, Subscriptions: 1}
+	g := &api.GroupStatus{Group: id.Group{Structure: structure(1)}, Deleted: true, Subscriptions: 1}
 	st, now := newSweepState(), time.Now()
 	st.ended[g.Group] = &endedGroup{seen: now, marked: true}
 	sweepAfter := func(d time.Duration) {
 		now = now.Add(d)
-		if err := s.sweeper.finishDeletions(st, []*raftgroup.GroupStatus{g}, now); err != nil {
+		if err := s.sweeper.finishDeletions(st, []*api.GroupStatus{g}, now); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -11,11 +11,12 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
 // lateLog is a log on a disk where a removal takes 50 ms, however many it writes at once.
-type lateLog struct{ raftgroup.LogStore }
+type lateLog struct{ api.LogStore }
 
 func (l lateLog) Submit(updates []wal.Update, done func(error)) {
 	if !slices.ContainsFunc(updates, func(u wal.Update) bool { return u.Remove }) {
@@ -49,7 +50,7 @@ func TestManyDeletionsAtOnce(t *testing.T) {
 		}
 		svc := w.on(0).svc
 		each(func(s id.Structure) error {
-			_, err := svc.Create(t.Context(), s, raftgroup.Options{}, func([]id.Node) []id.Node {
+			_, err := svc.Create(t.Context(), s, api.Options{}, func([]id.Node) []id.Node {
 				return []id.Node{w.c.Nodes[0].ID, w.c.Nodes[5].ID, w.c.Nodes[6].ID}
 			})
 			return err
@@ -77,7 +78,7 @@ func TestMarkWithoutAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		w.found(3)
-		rec := w.born(rig.Structure(80), raftgroup.Options{})
+		rec := w.born(rig.Structure(80), api.Options{})
 		if err := w.on(0).svc.DeleteStructure(t.Context(), rec.Structure); err != nil {
 			t.Fatal(err)
 		}
@@ -98,13 +99,13 @@ func TestCreateBeforeTheMark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		w.found(3)
-		old := w.born(rig.Structure(80), raftgroup.Options{})
+		old := w.born(rig.Structure(80), api.Options{})
 		r := w.reader(0, old.Structure)
 		if err := w.on(1).Host.EndGroup(t.Context(), old.Structure, old.Incarnation.Birth); err != nil {
 			t.Fatal(err)
 		}
 		w.over(r)
-		if anew := w.born(old.Structure, raftgroup.Options{}); anew.Incarnation.Birth <= old.Incarnation.Birth {
+		if anew := w.born(old.Structure, api.Options{}); anew.Incarnation.Birth <= old.Incarnation.Birth {
 			t.Errorf("born as %s, after %s", anew.Incarnation, old.Incarnation)
 		}
 	})
@@ -117,7 +118,7 @@ func TestDeleteOnALoneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1, 1)
 		w.found(1)
-		rec := w.born(rig.Structure(80), raftgroup.Options{})
+		rec := w.born(rig.Structure(80), api.Options{})
 		if err := w.on(0).svc.DeleteStructure(t.Context(), rec.Structure); err != nil {
 			t.Fatal(err)
 		}

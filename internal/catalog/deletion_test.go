@@ -15,10 +15,11 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // born gives birth to a structure, and waits until its group is led.
-func (w *world) born(s id.Structure, options raftgroup.Options) catalog.Record {
+func (w *world) born(s id.Structure, options api.Options) catalog.Record {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), 5*time.Minute)
 	defer cancel()
@@ -54,7 +55,7 @@ func (w *world) gone(g id.Group) {
 				continue
 			}
 			here := n.Host.Groups()
-			if slices.ContainsFunc(here, func(st raftgroup.GroupStatus) bool { return st.Group == g }) {
+			if slices.ContainsFunc(here, func(st api.GroupStatus) bool { return st.Group == g }) {
 				return false
 			}
 			files, err := n.Snapshots.Groups()
@@ -82,7 +83,7 @@ func (w *world) reader(i int, s id.Structure) *reader {
 	w.t.Helper()
 	r := &reader{done: make(chan struct{})}
 	var err error
-	r.sub, err = w.on(i).Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) { return nil, nil }})
+	r.sub, err = w.on(i).Subscribe(api.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) { return nil, nil }})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -130,7 +131,7 @@ func (w *world) over(r *reader) {
 			return false
 		}
 	})
-	if !slices.ContainsFunc(r.errs, func(err error) bool { return errors.Is(err, raftgroup.ErrDeleted) }) {
+	if !slices.ContainsFunc(r.errs, func(err error) bool { return errors.Is(err, api.ErrDeleted) }) {
 		w.t.Errorf("seed %d: ended without ErrDeleted: %v", w.c.Seed, r.errs)
 	}
 }
@@ -163,7 +164,7 @@ func (w *world) loseDeleter(victim int, s id.Structure, step int64, late bool) b
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), 10*time.Minute)
 	defer cancel()
-	rec := w.born(s, raftgroup.Options{})
+	rec := w.born(s, api.Options{})
 	time.Sleep(2 * patience) // what is told of a new structure is no step of its deletion
 	p := w.on(victim)
 	p.dieLate.Store(late)
@@ -202,7 +203,7 @@ func (w *world) loseDeleter(victim int, s id.Structure, step int64, late bool) b
 	}
 	for i := range w.c.Nodes {
 		w.c.Wait(time.Minute, "a late subscriber is refused", func() bool {
-			got, err := w.on(i).svc.Birth(ctx, s, raftgroup.Options{}, w.pick(i))
+			got, err := w.on(i).svc.Birth(ctx, s, api.Options{}, w.pick(i))
 			if err == nil && got.Group() == rec.Group() {
 				return false // from a holder that has not heard of the deletion yet
 			}
@@ -212,7 +213,7 @@ func (w *world) loseDeleter(victim int, s id.Structure, step int64, late bool) b
 			return true
 		})
 	}
-	next, err := w.on(other).svc.Create(ctx, s, raftgroup.Options{}, w.pick(other))
+	next, err := w.on(other).svc.Create(ctx, s, api.Options{}, w.pick(other))
 	if err != nil || !rec.Incarnation.Less(next.Incarnation) {
 		w.t.Fatalf("seed %d, step %d: created anew: %+v, %v", w.c.Seed, step, next, err)
 	}
@@ -237,7 +238,7 @@ func TestDeleteDuringPartition(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 			defer cancel()
 			s := rig.Structure(77)
-			rec := w.born(s, raftgroup.Options{})
+			rec := w.born(s, api.Options{})
 			away := slices.IndexFunc(w.c.Nodes, func(n *rig.Node) bool { _, ok := n.Host.Group(s); return ok })
 			old := w.reader(away, s)
 			old.sub.Propose() <- []byte("old")
@@ -256,7 +257,7 @@ func TestDeleteDuringPartition(t *testing.T) {
 			pick := func([]id.Node) []id.Node {
 				return slices.DeleteFunc(w.all(), func(n id.Node) bool { return n == w.c.Nodes[away].ID })
 			}
-			next, err := w.on(here).svc.Create(ctx, s, raftgroup.Options{}, pick)
+			next, err := w.on(here).svc.Create(ctx, s, api.Options{}, pick)
 			if err != nil || !rec.Incarnation.Less(next.Incarnation) {
 				t.Fatalf("seed %d: created anew: %+v, %v", seed, next, err)
 			}
@@ -289,7 +290,7 @@ func TestDeleteWhileALearnerIsAway(t *testing.T) {
 		w := newWorld(t, 4, 2)
 		w.found(3)
 		s := rig.Structure(79)
-		rec := w.born(s, raftgroup.Options{})
+		rec := w.born(s, api.Options{})
 		away := slices.IndexFunc(w.c.Nodes, func(n *rig.Node) bool { _, ok := n.Host.Group(s); return !ok })
 		r := w.reader(away, s)
 		if err := w.on(away).Join(s, id.Node{}); err != nil {
@@ -325,7 +326,7 @@ func TestDeleteToMakeRoom(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, 3, 1)
 			w.found(3)
-			rec := w.born(rig.Structure(80), raftgroup.Options{})
+			rec := w.born(rig.Structure(80), api.Options{})
 			r := w.reader(full, rec.Structure)
 			r.sub.Propose() <- []byte("before")
 			w.c.Wait(time.Minute, "a commit", func() bool { return len(r.all()) == 1 })
@@ -354,7 +355,7 @@ func TestLateSubscriberOfWhatIsGone(t *testing.T) {
 		w := newWorld(t, 4, 1)
 		w.found(3)
 		s := rig.Structure(78)
-		rec := w.born(s, raftgroup.Options{})
+		rec := w.born(s, api.Options{})
 		if err := w.on(0).svc.DeleteStructure(t.Context(), s); err != nil {
 			t.Fatal(err)
 		}
@@ -378,7 +379,7 @@ func TestList(t *testing.T) {
 		var want []id.Structure
 		for k := range uint64(5) {
 			s := rig.Structure(100 + k)
-			w.born(s, raftgroup.Options{Voters: 1, PreferredDataCenter: "dc1"})
+			w.born(s, api.Options{Voters: 1, PreferredDataCenter: "dc1"})
 			want = append(want, s)
 		}
 		if err := w.on(5).svc.DeleteStructure(t.Context(), want[2]); err != nil {
@@ -422,7 +423,7 @@ func TestDeletionIsLearnedSoonAfterAPartition(t *testing.T) {
 			w := newWorld(t, 3, 1)
 			w.found(3)
 			s, away := rig.Structure(81), w.c.Nodes[2]
-			w.born(s, raftgroup.Options{})
+			w.born(s, api.Options{})
 			for _, n := range w.c.Nodes[:2] {
 				w.c.Net.Cut(n.ID, away.ID)
 				w.c.Net.Cut(away.ID, n.ID)

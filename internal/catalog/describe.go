@@ -11,14 +11,14 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // description is what a leader's node tells the catalog of its group.
 type description struct {
 	life    id.Incarnation
 	voters  map[id.Replica]id.Node
-	options raftgroup.Options
+	options api.Options
 }
 
 func (d description) equal(o description) bool {
@@ -28,8 +28,8 @@ func (d description) equal(o description) bool {
 // knownDescription is a description that the catalog has.
 type knownDescription struct {
 	description
-	as    *raftgroup.GroupStatus // that said the same last: while it is the newest there is no news
-	sweep uint64                 // the last one that saw the group led here
+	as    *api.GroupStatus // that said the same last: while it is the newest there is no news
+	sweep uint64           // the last one that saw the group led here
 }
 
 // describeAll leaves hints with the catalog about the groups that are led here, when
@@ -39,7 +39,7 @@ type knownDescription struct {
 // catalog's own, as its replica here has it. What was told of groups that are not
 // led here any more is forgotten. The error is the first one that ends a sweep;
 // nobody is asked after it.
-func (sw *sweeper) describeAll(st *sweepState, groups iter.Seq[*raftgroup.GroupStatus], life id.Incarnation) error {
+func (sw *sweeper) describeAll(st *sweepState, groups iter.Seq[*api.GroupStatus], life id.Incarnation) error {
 	if elsewhere := sw.catalogElsewhere(); life.Less(elsewhere) {
 		life = elsewhere
 	}
@@ -71,7 +71,7 @@ func (sw *sweeper) describeAll(st *sweepState, groups iter.Seq[*raftgroup.GroupS
 // follows says that this node can answer for the catalog: then what the catalog
 // knows costs no more than the look at the group did, and is looked up for as many as
 // there are. Only round trips and commits are rationed.
-func (sw *sweeper) describeGroup(st *sweepState, g *raftgroup.GroupStatus, t *knownDescription, now time.Time, follows bool) error {
+func (sw *sweeper) describeGroup(st *sweepState, g *api.GroupStatus, t *knownDescription, now time.Time, follows bool) error {
 	st.settled = false
 	d := description{life: g.Group.Incarnation, voters: g.Voters, options: g.Options}
 	if t != nil && t.equal(d) {
@@ -134,7 +134,7 @@ func (sw *sweeper) catalogReborn(st *sweepState) bool { return st.catalog.Less(s
 // onCatalogLife forgets what the catalog was told before it was rebuilt: the replica that
 // it was rebuilt from may not have had it. What is here then is told by a commit, since
 // a holder of the old life may still answer lookups.
-func (st *sweepState) onCatalogLife(life id.Incarnation, groups iter.Seq[*raftgroup.GroupStatus]) {
+func (st *sweepState) onCatalogLife(life id.Incarnation, groups iter.Seq[*api.GroupStatus]) {
 	if !st.catalog.Less(life) {
 		return
 	}
@@ -155,7 +155,7 @@ func (st *sweepState) onCatalogLife(life id.Incarnation, groups iter.Seq[*raftgr
 // that may be an earlier life of the catalog (unconfirmed). ErrDeleted says that the
 // group is about to learn of its deletion, or that the catalog has another life
 // of the structure beside it.
-func (sw *sweeper) sendDescription(g *raftgroup.GroupStatus, d description, unconfirmed bool) error {
+func (sw *sweeper) sendDescription(g *api.GroupStatus, d description, unconfirmed bool) error {
 	ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
 	defer cancel()
 	if !unconfirmed {
@@ -217,7 +217,7 @@ func holds(hint, voters map[id.Replica]id.Node) bool {
 
 // memberHint is the voters and, as far as a hint takes them, the learners; one
 // replica of a node.
-func memberHint(g *raftgroup.GroupStatus) map[id.Replica]id.Node {
+func memberHint(g *api.GroupStatus) map[id.Replica]id.Node {
 	out := make(map[id.Replica]id.Node)
 	on := make(map[id.Node]bool)
 	for _, some := range []map[id.Replica]id.Node{g.Voters, g.Learners} {

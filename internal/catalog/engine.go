@@ -8,25 +8,26 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Engine is what the catalog needs of the node's host. *raftgroup.Host has the
 // contracts; ForHost makes one an Engine.
 type Engine interface {
-	Subscribe(raftgroup.SubscriptionConfig) (Subscription, error)
+	Subscribe(api.SubscriptionConfig) (Subscription, error)
 	// Holds reports whether this node has a replica of a structure that is a
 	// member of its group, as far as it knows, and works.
 	Holds(id.Structure) bool
-	Found(raftgroup.Genesis) error
-	Prepare(raftgroup.Genesis) error
-	StartPrepared(context.Context, raftgroup.Token, id.Incarnation) error
-	DiscardPrepared(context.Context, raftgroup.Token) error
+	Found(api.Genesis) error
+	Prepare(api.Genesis) error
+	StartPrepared(context.Context, api.Token, id.Incarnation) error
+	DiscardPrepared(context.Context, api.Token) error
 	Prepared() []raftgroup.PreparedReplica
 	NumPrepared() int
-	PreparedUnder(raftgroup.Token) (raftgroup.PreparedReplica, bool)
+	PreparedUnder(api.Token) (raftgroup.PreparedReplica, bool)
 	// Statuses yields the status of every replica on this node. They are shared,
 	// and never changed: a replica with news has another one.
-	Statuses() iter.Seq[*raftgroup.GroupStatus]
+	Statuses() iter.Seq[*api.GroupStatus]
 	// News counts how often Statuses has begun to yield something else, after it has.
 	News() uint64
 	// Waiting lists structures of which this node is to get a replica. This slice, and
@@ -92,7 +93,7 @@ var _ interface {
 // diskReporter is an Engine that tells whether its disk is full.
 type diskReporter interface{ DiskFull() error }
 
-func (e hostEngine) Subscribe(cfg raftgroup.SubscriptionConfig) (Subscription, error) {
+func (e hostEngine) Subscribe(cfg api.SubscriptionConfig) (Subscription, error) {
 	s, err := e.Host.Subscribe(cfg)
 	if err != nil {
 		return nil, err

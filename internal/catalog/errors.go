@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 var (
@@ -19,7 +19,7 @@ var (
 	ErrUnknown = errors.New("data structure is not known")
 	// ErrDeleted says that the data structure was deleted. Its ID is free again,
 	// for who creates it anew.
-	ErrDeleted = raftgroup.ErrDeleted
+	ErrDeleted = api.ErrDeleted
 	// ErrExists says that a data structure of that ID lives already. The error
 	// that satisfies it is an *ExistsError.
 	ErrExists = errors.New("data structure exists")

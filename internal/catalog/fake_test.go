@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // fakeEngine is an engine whose catalog is a channel: what is proposed comes
@@ -21,9 +22,9 @@ type fakeEngine struct {
 	deaf     bool // proposals go no further than held
 	held     [][]byte
 	subs     []*fakeSubscription
-	provider raftgroup.Provider
-	prepared map[raftgroup.Token]raftgroup.Genesis
-	begun    map[raftgroup.Token]id.Incarnation
+	provider api.Provider
+	prepared map[api.Token]api.Genesis
+	begun    map[api.Token]id.Incarnation
 	refuse   error // of Prepare
 	failed   error // of StartPrepared
 	done     chan struct{}
@@ -39,12 +40,12 @@ type fakeSubscription struct {
 
 func newFakeEngine() *fakeEngine {
 	return &fakeEngine{
-		holds: true, prepared: make(map[raftgroup.Token]raftgroup.Genesis),
-		begun: make(map[raftgroup.Token]id.Incarnation), done: make(chan struct{}),
+		holds: true, prepared: make(map[api.Token]api.Genesis),
+		begun: make(map[api.Token]id.Incarnation), done: make(chan struct{}),
 	}
 }
 
-func (e *fakeEngine) Subscribe(cfg raftgroup.SubscriptionConfig) (Subscription, error) {
+func (e *fakeEngine) Subscribe(cfg api.SubscriptionConfig) (Subscription, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	s := &fakeSubscription{propose: make(chan []byte), commits: make(chan []byte), errs: make(chan error), loads: make(chan func() ([]byte, error), 1)}
@@ -98,7 +99,7 @@ func (e *fakeEngine) lives() int {
 	return len(e.subs)
 }
 
-func (e *fakeEngine) started() map[raftgroup.Token]id.Incarnation {
+func (e *fakeEngine) started() map[api.Token]id.Incarnation {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return maps.Clone(e.begun)
@@ -128,9 +129,9 @@ func (e *fakeEngine) Holds(id.Structure) bool {
 	return e.holds
 }
 
-func (e *fakeEngine) Found(raftgroup.Genesis) error { return nil }
+func (e *fakeEngine) Found(api.Genesis) error { return nil }
 
-func (e *fakeEngine) Prepare(g raftgroup.Genesis) error {
+func (e *fakeEngine) Prepare(g api.Genesis) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.refuse == nil {
@@ -139,7 +140,7 @@ func (e *fakeEngine) Prepare(g raftgroup.Genesis) error {
 	return e.refuse
 }
 
-func (e *fakeEngine) StartPrepared(_ context.Context, t raftgroup.Token, born id.Incarnation) error {
+func (e *fakeEngine) StartPrepared(_ context.Context, t api.Token, born id.Incarnation) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if _, ok := e.prepared[t]; ok && e.failed == nil {
@@ -149,7 +150,7 @@ func (e *fakeEngine) StartPrepared(_ context.Context, t raftgroup.Token, born id
 	return e.failed
 }
 
-func (e *fakeEngine) DiscardPrepared(_ context.Context, t raftgroup.Token) error {
+func (e *fakeEngine) DiscardPrepared(_ context.Context, t api.Token) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	delete(e.prepared, t)
@@ -158,7 +159,7 @@ func (e *fakeEngine) DiscardPrepared(_ context.Context, t raftgroup.Token) error
 
 func (e *fakeEngine) NumPrepared() int { return len(e.Prepared()) }
 
-func (e *fakeEngine) PreparedUnder(token raftgroup.Token) (raftgroup.PreparedReplica, bool) {
+func (e *fakeEngine) PreparedUnder(token api.Token) (raftgroup.PreparedReplica, bool) {
 	for _, p := range e.Prepared() {
 		if p.Genesis.Token == token {
 			return p, true
@@ -177,8 +178,8 @@ func (e *fakeEngine) Prepared() []raftgroup.PreparedReplica {
 	return out
 }
 
-func (e *fakeEngine) Statuses() iter.Seq[*raftgroup.GroupStatus] {
-	return func(func(*raftgroup.GroupStatus) bool) {}
+func (e *fakeEngine) Statuses() iter.Seq[*api.GroupStatus] {
+	return func(func(*api.GroupStatus) bool) {}
 }
 func (e *fakeEngine) News() uint64                                { return 0 }
 func (e *fakeEngine) Waiting() []id.Structure                     { return nil }

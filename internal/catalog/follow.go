@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -53,8 +53,8 @@ type outgoing struct {
 	data  []byte
 }
 
-func (f *follower) subscription() raftgroup.SubscriptionConfig {
-	return raftgroup.SubscriptionConfig{
+func (f *follower) subscription() api.SubscriptionConfig {
+	return api.SubscriptionConfig{
 		Structure: ID, Provider: f.snapshot, AllowEmpty: true, Window: window,
 		// Nobody waits for a command after that: it is not to take effect much
 		// later, when a quorum returns, along with all its retries.
@@ -95,7 +95,7 @@ func (f *follower) run(sub Subscription) {
 			close(sub.Propose())
 			return
 		}
-		if errors.Is(err, raftgroup.ErrClosed) {
+		if errors.Is(err, api.ErrClosed) {
 			f.log.Info("subscription to the catalog has ended") // the host closes: subscribing again will tell
 		} else {
 			f.log.Error("catalog is not followed", "error", err)
@@ -120,7 +120,7 @@ func (f *follower) run(sub Subscription) {
 		f.mu.Unlock()
 		if sub, err = f.subscribe(); err != nil {
 			f.stopFollowing(err)
-			if f.ctx.Err() == nil && !errors.Is(err, raftgroup.ErrClosed) {
+			if f.ctx.Err() == nil && !errors.Is(err, api.ErrClosed) {
 				f.log.Error("catalog is not followed any more", "error", err)
 			}
 			return
@@ -146,7 +146,7 @@ func (f *follower) follow(sub Subscription) error {
 			out, next = nil, nil
 		case c, ok := <-commits:
 			if !ok {
-				return fmt.Errorf("subscription ended: %w", raftgroup.ErrClosed)
+				return fmt.Errorf("subscription ended: %w", api.ErrClosed)
 			}
 			if err := f.onCommit(sub, c); err != nil {
 				return err
@@ -237,10 +237,10 @@ func (f *follower) load(data []byte) error {
 
 // onError passes on the error of a proposal to who waits for it.
 func (f *follower) onError(err error) {
-	var p *raftgroup.ProposalError
+	var p *api.ProposalError
 	if !errors.As(err, &p) {
 		f.log.Warn("catalog subscription", "error", err)
-		f.rebuilt = f.rebuilt || errors.Is(err, raftgroup.ErrRebuilt)
+		f.rebuilt = f.rebuilt || errors.Is(err, api.ErrRebuilt)
 		return
 	}
 	_, nonce, _ := decodeCommand(p.Proposal)

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestFollowsAgain makes the catalog's log unusable in each way, and sees the
@@ -25,7 +25,7 @@ func TestFollowsAgain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, s *Service, e *fakeEngine) {
-				if _, err := s.Create(t.Context(), structure(1), raftgroup.Options{}, alone(1)); err != nil {
+				if _, err := s.Create(t.Context(), structure(1), api.Options{}, alone(1)); err != nil {
 					t.Fatal(err)
 				}
 				kept, err := e.provider()
@@ -110,7 +110,7 @@ func TestSkippedCommandsAreAskedAgain(t *testing.T) {
 		for _, lose := range []func(p []byte){
 			func([]byte) { e.sub().load(func() ([]byte, error) { return ahead, nil }) },
 			func(p []byte) {
-				e.sub().errs <- fmt.Errorf("subscription: %w", &raftgroup.ProposalError{Proposal: p, Err: raftgroup.ErrOutcomeUnknown})
+				e.sub().errs <- fmt.Errorf("subscription: %w", &api.ProposalError{Proposal: p, Err: api.ErrOutcomeUnknown})
 			},
 		} {
 			e.set(func() { e.deaf = true })

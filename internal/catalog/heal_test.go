@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // holders are the indices of the nodes of the catalog's voters, as its leader
@@ -57,7 +58,7 @@ func (w *world) bornOn(creator int, s id.Structure, on ...int) error {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), 30*time.Second)
 	defer cancel()
-	rec, err := w.on(creator).svc.Create(ctx, s, raftgroup.Options{Voters: uint32(len(on))}, func([]id.Node) []id.Node {
+	rec, err := w.on(creator).svc.Create(ctx, s, api.Options{Voters: uint32(len(on))}, func([]id.Node) []id.Node {
 		var out []id.Node
 		for _, i := range on {
 			out = append(out, w.c.Nodes[i].ID)

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestLabels(t *testing.T) {
@@ -25,7 +25,7 @@ func TestLabels(t *testing.T) {
 	}
 	create := func(token byte, after uint64) uint64 {
 		return apply(createCommand{
-			structure: s, token: raftgroup.Token{token}, members: map[id.Replica]id.Node{1: {1}}, basis: m.Index(), strict: true, after: after,
+			structure: s, token: api.Token{token}, members: map[id.Replica]id.Node{1: {1}}, basis: m.Index(), strict: true, after: after,
 		}).Record.Incarnation.Birth
 	}
 	expect := func(why string, want Label) {

@@ -13,7 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestNothingLeft loses the only replica of a structure. It can be neither deleted
@@ -74,7 +74,7 @@ func testNothingLeft(t *testing.T, cutOff bool) {
 	if _, err := w.on(0).svc.Confirm(ctx, s); !errors.Is(err, catalog.ErrDeleted) {
 		t.Fatalf("the catalog says %v", err)
 	}
-	next, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} })
+	next, err := w.on(0).svc.Create(ctx, s, api.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func TestNothingLeftButAStoppedReplica(t *testing.T) {
 			}
 			return nil
 		})
-		if _, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) { return nil, nil }}); err != nil {
+		if _, err := n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) { return nil, nil }}); err != nil {
 			t.Fatal(err)
 		}
 		g, _ := n.Host.Group(s)

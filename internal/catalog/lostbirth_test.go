@@ -12,20 +12,20 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // countingEngine notes what is removed and given up.
 type countingEngine struct {
 	*fakeEngine
-	groups  []*raftgroup.GroupStatus // replicas here
-	waiting []id.Structure           // what is waited for here
+	groups  []*api.GroupStatus // replicas here
+	waiting []id.Structure     // what is waited for here
 	removed []id.Group
 	givenUp []id.Structure
 	refusal error // of removals
 }
 
-func (e *countingEngine) Statuses() iter.Seq[*raftgroup.GroupStatus] {
+func (e *countingEngine) Statuses() iter.Seq[*api.GroupStatus] {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Values(slices.Clone(e.groups))
@@ -44,7 +44,7 @@ func (e *countingEngine) RemoveEnded(_ context.Context, g id.Group) error {
 		return e.refusal
 	}
 	e.removed = append(e.removed, g)
-	e.groups = slices.DeleteFunc(e.groups, func(st *raftgroup.GroupStatus) bool { return st.Group == g })
+	e.groups = slices.DeleteFunc(e.groups, func(st *api.GroupStatus) bool { return st.Group == g })
 	return nil
 }
 
@@ -147,11 +147,11 @@ func TestRebuiltCatalogIsTold(t *testing.T) {
 		old, rebuilt := holders[0], holders[1]
 		mustCommit(t, old, advanceCommand{by: 10})
 		mustCommit(t, rebuilt, advanceCommand{by: recoveryGap})
-		g := raftgroup.GroupStatus{
+		g := api.GroupStatus{
 			Group: id.Group{Structure: structure(5), Incarnation: id.Incarnation{Birth: 7}}, IsLeader: true,
-			Voters: members(3), Applied: 20, Options: raftgroup.Options{Voters: 3},
+			Voters: members(3), Applied: 20, Options: api.Options{Voters: 3},
 		}
-		groups := slices.Values([]*raftgroup.GroupStatus{&g})
+		groups := slices.Values([]*api.GroupStatus{&g})
 		d.set(Incarnation, old.cfg.Node)
 		st := newSweepState()
 		tell := func() {
@@ -274,7 +274,7 @@ func TestBirthIsConfirmed(t *testing.T) {
 			if rec, err := s.Confirm(t.Context(), structure(5)); err != nil || rec.Incarnation.Birth != again.Index {
 				t.Errorf("confirmed as %+v, %v", rec, err)
 			}
-			if rec, err := s.Birth(t.Context(), structure(5), raftgroup.Options{}, pick); err != nil || rec.Incarnation.Birth != again.Index {
+			if rec, err := s.Birth(t.Context(), structure(5), api.Options{}, pick); err != nil || rec.Incarnation.Birth != again.Index {
 				t.Errorf("a late subscriber: %+v, %v", rec, err)
 			}
 		})
@@ -295,7 +295,7 @@ func TestBirthIsConfirmed(t *testing.T) {
 				t.Errorf("what never was: %v", err)
 			}
 		})
-		if rec, err := s.Create(t.Context(), structure(6), raftgroup.Options{}, pick); err != nil || rec.Structure != structure(6) {
+		if rec, err := s.Create(t.Context(), structure(6), api.Options{}, pick); err != nil || rec.Structure != structure(6) {
 			t.Errorf("created anew what a holder that is behind takes for living: %v", err)
 		}
 	})
@@ -318,7 +318,7 @@ func TestCreatedAnewByWhoIsBehind(t *testing.T) {
 		engines[0].set(func() { engines[0].deaf = true })
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		rec, err := behind.Create(ctx, structure(5), raftgroup.Options{}, func([]id.Node) []id.Node { return []id.Node{behind.cfg.Node} })
+		rec, err := behind.Create(ctx, structure(5), api.Options{}, func([]id.Node) []id.Node { return []id.Node{behind.cfg.Node} })
 		if err != nil || rec.Follows != again.Index {
 			t.Errorf("created as %+v, %v", rec, err)
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/google/btree"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // maxAbandoned bounds the abandoned tokens that the machine remembers. What is
@@ -79,7 +79,7 @@ type Machine struct {
 	// token is forgotten, horizon moves to the index of its abandonment, and
 	// a Create with a basis before the horizon is refused as Stale. A Create
 	// that was refused without need costs its sender one more attempt.
-	abandoned map[raftgroup.Token]struct{}
+	abandoned map[api.Token]struct{}
 	order     []abandonment // oldest first
 	bound     int           // of them
 	horizon   uint64
@@ -89,11 +89,11 @@ type Machine struct {
 type tombstone struct {
 	incarnation      id.Incarnation
 	deleted, follows uint64
-	leases           *raftgroup.Leases
+	leases           *api.Leases
 }
 
 type abandonment struct {
-	token raftgroup.Token
+	token api.Token
 	index uint64
 }
 
@@ -101,7 +101,7 @@ type abandonment struct {
 func NewMachine() *Machine {
 	return &Machine{
 		living: make(map[id.Structure]Record), deleted: make(map[id.Structure]tombstone), members: new(id.MemberSets),
-		abandoned: make(map[raftgroup.Token]struct{}), bound: maxAbandoned,
+		abandoned: make(map[api.Token]struct{}), bound: maxAbandoned,
 		sorted: btree.NewG(16, func(a, b id.Structure) bool { return bytes.Compare(a[:], b[:]) < 0 }),
 	}
 }
@@ -219,7 +219,7 @@ func (m *Machine) delete(c deleteCommand) Outcome {
 	case rec.Incarnation.Birth > c.birth || !rec.Lives():
 		return Deleted // before: births only grow, and an ID is free only after a deletion
 	}
-	if rec.Token != (raftgroup.Token{}) {
+	if rec.Token != (api.Token{}) {
 		m.abandon(rec.Token)
 	}
 	rec.Deleted, rec.Leases = m.index, c.leases
@@ -255,7 +255,7 @@ func (m *Machine) update(c updateCommand) Outcome {
 }
 
 // abandon makes sure that a token never gets a record, and keeps the set bounded.
-func (m *Machine) abandon(t raftgroup.Token) {
+func (m *Machine) abandon(t api.Token) {
 	if _, ok := m.abandoned[t]; ok {
 		return
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func structure(n uint64) (s id.Structure) {
@@ -25,7 +26,7 @@ func nodeID(n uint64) (i id.Node) {
 	return i
 }
 
-func token(n uint64) (t raftgroup.Token) {
+func token(n uint64) (t api.Token) {
 	binary.BigEndian.PutUint64(t[:8], n+1)
 	return t
 }
@@ -164,7 +165,7 @@ func TestMachineRefusesNewer(t *testing.T) {
 // catalog would lose on the way to the nodes of a birth.
 func TestOptionsSurvive(t *testing.T) {
 	t.Parallel()
-	var o raftgroup.Options
+	var o api.Options
 	v := reflect.ValueOf(&o).Elem()
 	for i := range v.NumField() {
 		f := v.Field(i)
@@ -317,7 +318,7 @@ func TestMachineModel(t *testing.T) {
 				s := rapid.Uint64Range(0, 2).Draw(t, "structure")
 				c := updateCommand{structure: structure(s), incarnation: id.Incarnation{Birth: max(living[s], 1)}, asOf: m.Index(), members: members(2)}
 				if _, ok := m.Record(structure(s)); ok && rapid.Bool().Draw(t, "described") {
-					c.options = &raftgroup.Options{Voters: 5}
+					c.options = &api.Options{Voters: 5}
 				}
 				apply(c)
 			},

@@ -1,7 +1,7 @@
 package catalog
 
 import (
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Manual is the log's side of a service that follows the log by no goroutine
@@ -22,7 +22,7 @@ func NewManually(cfg Config) (*Service, *Manual, error) {
 }
 
 // Subscription says how to subscribe.
-func (m *Manual) Subscription() raftgroup.SubscriptionConfig { return m.follower.subscription() }
+func (m *Manual) Subscription() api.SubscriptionConfig { return m.follower.subscription() }
 
 // Next takes the next command that is to be proposed; nil: there is none.
 func (m *Manual) Next() []byte { return m.follower.nextCommand() }

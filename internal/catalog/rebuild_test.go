@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -87,7 +88,7 @@ func testRebuild(t *testing.T, seed uint64) {
 	w := newWorld(t, 3, seed)
 	w.found(3)
 	s := rig.Structure(5)
-	old := w.born(s, raftgroup.Options{SnapshotEntries: 20})
+	old := w.born(s, api.Options{SnapshotEntries: 20})
 	before := w.reader(0, s)
 	for range 50 {
 		before.sub.Propose() <- []byte("old")
@@ -115,7 +116,7 @@ func testRebuild(t *testing.T, seed uint64) {
 	r.sub.Propose() <- []byte("new")
 	w.c.Wait(time.Minute, "a commit of the rebuilt group", func() bool { return slices.Contains(r.all(), "new") })
 	next := rig.Structure(6)
-	born := w.born(next, raftgroup.Options{Voters: 1})
+	born := w.born(next, api.Options{Voters: 1})
 	if born.Incarnation.Birth <= 1<<32 {
 		t.Errorf("seed %d: born at %d after the catalog was rebuilt", seed, born.Incarnation.Birth)
 	}
@@ -174,7 +175,7 @@ func waitOver(w *world, r *reader) bool {
 	for range 60 {
 		select {
 		case <-r.done:
-			return slices.ContainsFunc(r.errs, func(err error) bool { return errors.Is(err, raftgroup.ErrRebuilt) })
+			return slices.ContainsFunc(r.errs, func(err error) bool { return errors.Is(err, api.ErrRebuilt) })
 		case <-time.After(time.Second): // virtual
 		}
 	}

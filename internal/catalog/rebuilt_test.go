@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // returnedEngine is that of a node which comes back, with replicas of groups that
@@ -63,9 +63,9 @@ func TestYieldToRebuilt(t *testing.T) {
 		for i := range uint64(all) {
 			s := structure(i + 1)
 			d.rebuilt[s] = e.later
-			e.groups = append(e.groups, &raftgroup.GroupStatus{Group: id.Group{Structure: s, Incarnation: id.Incarnation{Birth: 1}}, Leader: 1})
+			e.groups = append(e.groups, &api.GroupStatus{Group: id.Group{Structure: s, Incarnation: id.Incarnation{Birth: 1}}, Leader: 1})
 		}
-		e.prepared[token(1)] = raftgroup.Genesis{Group: id.Group{Structure: structure(all + 1)}, Members: members(1), Token: token(1)}
+		e.prepared[token(1)] = api.Genesis{Group: id.Group{Structure: structure(all + 1)}, Members: members(1), Token: token(1)}
 		s, err := New(Config{Node: nodeID(1), Engine: e, Network: fakeNetwork{}, Directory: d, Clock: wallClock{}})
 		if err != nil {
 			t.Fatal(err)
@@ -91,7 +91,7 @@ func TestNoLookAtWhatAllHaveRebuilt(t *testing.T) {
 		life := id.Incarnation{Birth: 1, Recovery: 7}
 		e := &countingEngine{fakeEngine: newFakeEngine()}
 		e.holds = false
-		e.groups = append(e.groups, &raftgroup.GroupStatus{Group: id.Group{Structure: structure(1), Incarnation: life}, Leader: 1})
+		e.groups = append(e.groups, &api.GroupStatus{Group: id.Group{Structure: structure(1), Incarnation: life}, Leader: 1})
 		d := &rebuiltDirectory{later: life, rebuilt: map[id.Structure]id.Incarnation{structure(1): life}}
 		s, err := New(Config{Node: nodeID(1), Engine: e, Network: fakeNetwork{}, Directory: d, Clock: wallClock{}})
 		if err != nil {

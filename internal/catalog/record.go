@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog/catalogpb"
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // ID is the well-known ID of the catalog's own group. Its time is the first
@@ -26,9 +27,9 @@ const maxFirstMembers = 7
 type Record struct {
 	Structure   id.Structure
 	Incarnation id.Incarnation // Recovery is a hint
-	Token       raftgroup.Token
+	Token       api.Token
 	Members     map[id.Replica]id.Node // the first ones
-	Options     raftgroup.Options
+	Options     api.Options
 	// Deleted is the index of the deletion; 0 if the structure lives. Of a
 	// deleted structure only the ID, the incarnation, Follows and Leases are kept.
 	Deleted uint64
@@ -36,7 +37,7 @@ type Record struct {
 	// this one was created; 0 if it knew of none, or if that is not known any more.
 	Follows uint64
 	// Leases are those of the last deleted incarnation. Nil: none is known to outlast it.
-	Leases *raftgroup.Leases
+	Leases *api.Leases
 	// Hint is who the members are by now, as far as somebody said, as of
 	// HintAsOf in the group's own log. Nil: nobody did.
 	Hint     map[id.Replica]id.Node
@@ -102,7 +103,7 @@ func (r Record) encode() *catalogpb.Record {
 		return m
 	}
 	m.Members, m.Options = encodeMembers(r.Members), r.Options.Encode()
-	if r.Token != (raftgroup.Token{}) {
+	if r.Token != (api.Token{}) {
 		m.Token = r.Token[:]
 	}
 	m.Hint, m.HintAsOf, m.Label = encodeMembers(r.Hint), r.HintAsOf, r.Label.encode()
@@ -118,7 +119,7 @@ func decodeRecord(m *catalogpb.Record) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	r := Record{Structure: s, Incarnation: id.Incarnation{Birth: m.Birth, Recovery: m.Recovery}, Deleted: m.Deleted, Follows: m.Follows, Leases: raftgroup.DecodeLeases(m.Leases)}
+	r := Record{Structure: s, Incarnation: id.Incarnation{Birth: m.Birth, Recovery: m.Recovery}, Deleted: m.Deleted, Follows: m.Follows, Leases: api.DecodeLeases(m.Leases)}
 	if r.Deleted != 0 {
 		return r, nil
 	}
@@ -138,13 +139,13 @@ func decodeRecord(m *catalogpb.Record) (Record, error) {
 	return r, nil
 }
 
-func decodeToken(b []byte) (raftgroup.Token, error) {
-	var t raftgroup.Token
+func decodeToken(b []byte) (api.Token, error) {
+	var t api.Token
 	if len(b) != len(t) {
 		return t, fmt.Errorf("%w: token of %d bytes", ErrInvalid, len(b))
 	}
 	copy(t[:], b)
-	if t == (raftgroup.Token{}) {
+	if t == (api.Token{}) {
 		return t, fmt.Errorf("%w: no token", ErrInvalid)
 	}
 	return t, nil
@@ -195,7 +196,7 @@ func checkFirstMembers(members map[id.Replica]id.Node) error {
 	return nil
 }
 
-func encodeGenesis(g raftgroup.Genesis) *grouppb.Genesis {
+func encodeGenesis(g api.Genesis) *grouppb.Genesis {
 	return &grouppb.Genesis{
 		Structure: g.Group.Structure[:], Members: encodeMembers(g.Members),
 		Options: g.Options.Encode(), Token: g.Token[:], Succession: g.Succession.Encode(),
@@ -204,20 +205,20 @@ func encodeGenesis(g raftgroup.Genesis) *grouppb.Genesis {
 
 // decodeGenesis reads the genesis of a birth that is not decided, and refuses
 // any that this package would not have made.
-func decodeGenesis(m *grouppb.Genesis) (raftgroup.Genesis, error) {
+func decodeGenesis(m *grouppb.Genesis) (api.Genesis, error) {
 	if m == nil || m.Birth != 0 || m.Recovery != 0 {
-		return raftgroup.Genesis{}, fmt.Errorf("%w: no genesis, or one that is decided", ErrInvalid)
+		return api.Genesis{}, fmt.Errorf("%w: no genesis, or one that is decided", ErrInvalid)
 	}
 	s, err := decodeStructure(m.Structure)
 	if err != nil {
-		return raftgroup.Genesis{}, err
+		return api.Genesis{}, err
 	}
-	g := raftgroup.Genesis{Group: id.Group{Structure: s}, Options: raftgroup.DecodeOptions(m.Options), Succession: raftgroup.DecodeSuccession(m.Succession)}
+	g := api.Genesis{Group: id.Group{Structure: s}, Options: raftgroup.DecodeOptions(m.Options), Succession: api.DecodeSuccession(m.Succession)}
 	if g.Token, err = decodeToken(m.Token); err != nil {
-		return raftgroup.Genesis{}, err
+		return api.Genesis{}, err
 	}
 	if g.Members, err = decodeMembers(m.Members); err != nil {
-		return raftgroup.Genesis{}, err
+		return api.Genesis{}, err
 	}
 	return g, checkFirstMembers(g.Members)
 }

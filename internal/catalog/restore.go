@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Seed writes the structures of a new one-node cluster, and then the catalog that lists them.
@@ -25,7 +26,7 @@ type Seed struct {
 const seedIndex = 1 + recoveryGap
 
 // Import stores a structure's export.
-func (s *Seed) Import(from io.Reader, structure id.Structure) (raftgroup.ExportInfo, error) {
+func (s *Seed) Import(from io.Reader, structure id.Structure) (api.ExportInfo, error) {
 	index := seedIndex + uint64(len(s.commands))
 	genesis, info, err := s.Seeder.Import(from, id.Group{Structure: structure, Incarnation: id.Incarnation{Birth: index + 1}})
 	if err != nil {
@@ -90,7 +91,7 @@ func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error 
 		basis: now.Index, strict: true, after: rec.Incarnation.Birth,
 	})
 	if err != nil {
-		return fmt.Errorf("%w: %w", raftgroup.ErrOutcomeUnknown, err) // the sweeper starts or removes the replica
+		return fmt.Errorf("%w: %w", api.ErrOutcomeUnknown, err) // the sweeper starts or removes the replica
 	}
 	if res.Outcome == Created {
 		s.creator.startAll(ctx, genesis, res.Record.Incarnation)
@@ -128,7 +129,7 @@ func (s *Service) UndoAdoptions(replicas []*raftgroup.Imported, timeout time.Dur
 	return result
 }
 
-func (s *Service) undoAdoption(ctx context.Context, genesis raftgroup.Genesis) error {
+func (s *Service) undoAdoption(ctx context.Context, genesis api.Genesis) error {
 	rec, err := s.Record(ctx, genesis.Group.Structure)
 	if err != nil || !rec.Lives() || rec.Token != genesis.Token {
 		return err

@@ -8,7 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestRolledBackCatalogDeletesNothing: the catalog's disk goes back to before a structure was created, and the
@@ -49,7 +49,7 @@ func TestRolledBackCatalogDeletesNothing(t *testing.T) {
 				}
 				late.mu.Lock()
 				defer late.mu.Unlock()
-				if !st.IsLeader && !errors.Is(errors.Join(late.errs...), raftgroup.ErrOtherLife) {
+				if !st.IsLeader && !errors.Is(errors.Join(late.errs...), api.ErrOtherLife) {
 					t.Errorf("the subscriber was told %v", late.errs)
 				}
 			})

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Release 0.10 drops the list of data centers from a record. The third voter must still count as deferred then,
@@ -12,10 +12,10 @@ import (
 func TestSealHoldsWithoutTheList(t *testing.T) {
 	t.Parallel()
 	third := id.Node{3}
-	g := raftgroup.Genesis{
-		Group: id.Group{Structure: id.Structure{1}}, Token: raftgroup.Token{1},
+	g := api.Genesis{
+		Group: id.Group{Structure: id.Structure{1}}, Token: api.Token{1},
 		Members: map[id.Replica]id.Node{1: {1}, 2: {2}, deferredReplica: third},
-		Options: raftgroup.Options{VoterDataCenters: []string{"a", "b", "c"}},
+		Options: api.Options{VoterDataCenters: []string{"a", "b", "c"}},
 	}
 	token, err := seal(g)
 	if err != nil {

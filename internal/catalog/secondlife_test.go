@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -37,7 +38,7 @@ func testSecondRecovery(t *testing.T, tags [2]byte) {
 	s := rig.Structure(5)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	rec, err := w.on(3).svc.Create(ctx, s, raftgroup.Options{PinnedDataCenters: []string{"dc1", "dc2", "dc3"}}, func([]id.Node) []id.Node {
+	rec, err := w.on(3).svc.Create(ctx, s, api.Options{PinnedDataCenters: []string{"dc1", "dc2", "dc3"}}, func([]id.Node) []id.Node {
 		return []id.Node{w.c.Nodes[0].ID, w.c.Nodes[1].ID, w.c.Nodes[2].ID}
 	})
 	if err != nil {
@@ -127,7 +128,7 @@ func TestRebuiltAfterItsDeletion(t *testing.T) {
 			w, s, _ := deletedWithoutNode3(t, 1)
 			var next catalog.Record
 			if anew {
-				next = w.born(s, raftgroup.Options{})
+				next = w.born(s, api.Options{})
 			}
 			undead := id.Group{Structure: s, Incarnation: w.rebuild(3, s).To}
 			w.c.Nodes[3].Start()
@@ -135,7 +136,7 @@ func TestRebuiltAfterItsDeletion(t *testing.T) {
 			w.c.Wait(5*time.Minute, "its subscriber is told", func() bool {
 				late.mu.Lock()
 				defer late.mu.Unlock()
-				return slices.ContainsFunc(late.errs, func(err error) bool { return errors.Is(err, raftgroup.ErrDeleted) })
+				return slices.ContainsFunc(late.errs, func(err error) bool { return errors.Is(err, api.ErrDeleted) })
 			})
 			w.gone(undead)
 			got, err := w.on(0).svc.Confirm(t.Context(), s)
@@ -168,13 +169,13 @@ func TestLateHolderAfterTheCatalogWasRebuilt(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 			}
-			next := w.born(s, raftgroup.Options{})
+			next := w.born(s, api.Options{})
 			w.c.Nodes[3].Start()
 			late := w.reader(3, s)
 			w.c.Wait(5*time.Minute, "the subscriber on the late node is told, or served", func() bool {
 				late.mu.Lock()
 				defer late.mu.Unlock()
-				return slices.ContainsFunc(late.errs, func(err error) bool { return errors.Is(err, raftgroup.ErrDeleted) })
+				return slices.ContainsFunc(late.errs, func(err error) bool { return errors.Is(err, api.ErrDeleted) })
 			})
 			w.c.Wait(time.Minute, "its old replica is gone", func() bool {
 				return !slices.ContainsFunc(w.c.Nodes[3].Log.Groups(), func(st wal.GroupState) bool {
@@ -235,7 +236,7 @@ func TestReplicaBesideAnotherLife(t *testing.T) {
 		w, s := birthThatIsLost(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
-		next, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} })
+		next, err := w.on(0).svc.Create(ctx, s, api.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -244,7 +245,7 @@ func TestReplicaBesideAnotherLife(t *testing.T) {
 		w.c.Wait(5*time.Minute, "the subscriber is told", func() bool {
 			late.mu.Lock()
 			defer late.mu.Unlock()
-			return slices.ContainsFunc(late.errs, func(err error) bool { return errors.Is(err, raftgroup.ErrOtherLife) })
+			return slices.ContainsFunc(late.errs, func(err error) bool { return errors.Is(err, api.ErrOtherLife) })
 		})
 		if g, ok := w.c.Nodes[3].Host.Group(s); !ok || g.Key().Incarnation == next.Incarnation {
 			t.Error("what the rebuilt catalog may have lost was removed")
@@ -262,14 +263,14 @@ func TestCreateOfWhatTheCatalogHasLost(t *testing.T) {
 		w.c.Wait(time.Minute, "gossip to name it", func() bool { return len(w.directories[w.c.Nodes[0].ID].Holders(s)) > 0 })
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
-		if rec, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} }); !errors.Is(err, catalog.ErrExists) {
+		if rec, err := w.on(0).svc.Create(ctx, s, api.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} }); !errors.Is(err, catalog.ErrExists) {
 			t.Fatalf("created: %+v, %v", rec, err)
 		}
 		if err := w.on(0).svc.DeleteStructure(ctx, s); !errors.Is(err, catalog.ErrCatalogUnavailable) {
 			t.Errorf("deleted: %v", err)
 		}
 		w.c.Net.Cut(w.c.Nodes[0].ID, w.c.Nodes[3].ID) // gossip goes on naming it
-		if rec, err := w.on(0).svc.Create(ctx, s, raftgroup.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} }); !errors.Is(err, catalog.ErrExists) {
+		if rec, err := w.on(0).svc.Create(ctx, s, api.Options{Voters: 1}, func([]id.Node) []id.Node { return []id.Node{w.c.Nodes[0].ID} }); !errors.Is(err, catalog.ErrExists) {
 			t.Fatalf("created while its holder does not answer: %+v, %v", rec, err)
 		}
 	})
@@ -283,7 +284,7 @@ func TestPreparedBesideARebuiltGroup(t *testing.T) {
 		w := newWorld(t, 3, 1)
 		w.c.StartAll()
 		s := rig.Structure(5)
-		g := w.c.Genesis(s, 3, raftgroup.Options{})
+		g := w.c.Genesis(s, 3, api.Options{})
 		for i, n := range w.c.Nodes {
 			if err := n.Host.Prepare(g); err != nil {
 				t.Fatal(err)

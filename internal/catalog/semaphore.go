@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // semaphore lets a bounded number in at the same time. The others wait, each in the
@@ -19,7 +19,7 @@ type semaphore struct {
 
 // acquire waits for a place. After nil the caller owes a release; after an error,
 // that of ctx, it does not.
-func (s *semaphore) acquire(ctx context.Context, t raftgroup.Tasks) error {
+func (s *semaphore) acquire(ctx context.Context, t api.Tasks) error {
 	s.mu.Lock()
 	if s.free > 0 {
 		s.free--

@@ -9,7 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog/catalogpb"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // The methods that the service answers. Lower numbers are the host's.
@@ -143,7 +143,7 @@ func (s *Service) servePrepare(ctx context.Context, from id.Node, m *catalogpb.P
 }
 
 // prepareHere makes this node's replica of a birth, if it is one of its nodes.
-func (cr *creator) prepareHere(genesis raftgroup.Genesis) error {
+func (cr *creator) prepareHere(genesis api.Genesis) error {
 	if !slices.Contains(slices.Collect(maps.Values(genesis.Members)), cr.cfg.Node) {
 		return fmt.Errorf("%w: node %s is none of the first members of structure %s", ErrInvalid, cr.cfg.Node, genesis.Group.Structure)
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Config wires a service to its node. Zero numbers mean the defaults.
@@ -20,12 +20,12 @@ type Config struct {
 	Engine    Engine
 	Network   Network
 	Directory Directory
-	Clock     raftgroup.Clock
-	Tasks     raftgroup.Tasks // runs what waits; nil: goroutines
-	Random    io.Reader       // default crypto/rand; only this service reads it
-	Logger    *slog.Logger    // nil: discard
-	Deferral  Deferral        // nil: no voter is deferred, so with two nodes answering a structure starts with one
-	Distances Distances       // nil: no node is across a WAN
+	Clock     api.Clock
+	Tasks     api.Tasks    // runs what waits; nil: goroutines
+	Random    io.Reader    // default crypto/rand; only this service reads it
+	Logger    *slog.Logger // nil: discard
+	Deferral  Deferral     // nil: no voter is deferred, so with two nodes answering a structure starts with one
+	Distances Distances    // nil: no node is across a WAN
 
 	// CallTimeout bounds one attempt at one node: a call, and the commit that
 	// it waits for. Then another holder is tried. Default 3 s: several round
@@ -95,7 +95,7 @@ type Service struct {
 type env struct {
 	cfg   Config
 	log   *slog.Logger
-	tasks raftgroup.Tasks
+	tasks api.Tasks
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -143,7 +143,7 @@ func assemble(cfg Config) *Service {
 	s.deferred = deferredVoters{env: &s.env, follower: &s.follower, client: &s.client, creator: &s.creator, queued: make(map[id.Group]*voterCheck)}
 	s.sweeper = sweeper{env: &s.env, follower: &s.follower, client: &s.client, creator: &s.creator}
 	if s.tasks == nil {
-		s.tasks = raftgroup.GoTasks{WaitGroup: &s.wg}
+		s.tasks = api.GoTasks{WaitGroup: &s.wg}
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.sweeper.ctx = s.ctx
@@ -178,16 +178,16 @@ func (s *Service) FoundCatalogWith(voters []id.Node) error {
 	return nil
 }
 
-func foundingGenesis(voters ...id.Node) raftgroup.Genesis {
+func foundingGenesis(voters ...id.Node) api.Genesis {
 	members := make(map[id.Replica]id.Node)
 	for i, node := range voters {
 		members[id.Replica(i+1)] = node
 	}
-	return raftgroup.Genesis{
+	return api.Genesis{
 		Group:   id.Group{Structure: ID, Incarnation: Incarnation},
 		Members: members,
 		// Births are few and small: a snapshot every few thousand keeps the log short.
-		Options: raftgroup.Options{Voters: 5, SnapshotEntries: 4096, SnapshotBytes: 4 << 20},
+		Options: api.Options{Voters: 5, SnapshotEntries: 4096, SnapshotBytes: 4 << 20},
 	}
 }
 

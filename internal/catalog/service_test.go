@@ -11,7 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog/catalogpb"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func alone(n uint64) Picker { return func([]id.Node) []id.Node { return []id.Node{nodeID(n)} } }
@@ -42,7 +42,7 @@ func TestCreateTooLate(t *testing.T) {
 			t.Error("nodes are chosen for it")
 			return alone(1)(without)
 		}
-		if _, err := s.Create(ctx, structure(1), raftgroup.Options{}, pick); !errors.Is(err, context.Canceled) {
+		if _, err := s.Create(ctx, structure(1), api.Options{}, pick); !errors.Is(err, context.Canceled) {
 			t.Error(err)
 		}
 	})
@@ -54,15 +54,15 @@ func TestCreateLookupDelete(t *testing.T) {
 		if _, err := s.Lookup(ctx, structure(1)); !errors.Is(err, ErrUnknown) {
 			t.Fatalf("lookup of nothing: %v", err)
 		}
-		rec, err := s.Create(ctx, structure(1), raftgroup.Options{Voters: 3}, alone(1))
+		rec, err := s.Create(ctx, structure(1), api.Options{Voters: 3}, alone(1))
 		if err != nil || rec.Incarnation.Birth != 1 || rec.Options.Voters != 3 {
 			t.Fatalf("%+v, %v", rec, err)
 		}
 		var exists *ExistsError
-		if _, err := s.Create(ctx, structure(1), raftgroup.Options{}, alone(1)); !errors.Is(err, ErrExists) || !errors.As(err, &exists) || exists.Record.Group() != rec.Group() {
+		if _, err := s.Create(ctx, structure(1), api.Options{}, alone(1)); !errors.Is(err, ErrExists) || !errors.As(err, &exists) || exists.Record.Group() != rec.Group() {
 			t.Fatalf("second create: %v", err)
 		}
-		if again, err := s.Birth(ctx, structure(1), raftgroup.Options{}, alone(1)); err != nil || again.Group() != rec.Group() {
+		if again, err := s.Birth(ctx, structure(1), api.Options{}, alone(1)); err != nil || again.Group() != rec.Group() {
 			t.Fatalf("birth of what lives: %+v, %v", again, err)
 		}
 		if err := s.Describe(ctx, rec.Group(), 5, members(3), rec.Options); err != nil {
@@ -86,14 +86,14 @@ func TestCreateLookupDelete(t *testing.T) {
 		if err := s.Describe(ctx, rec.Group(), 6, members(3), rec.Options); !errors.Is(err, ErrDeleted) {
 			t.Fatalf("hint about what is deleted: %v", err)
 		}
-		if _, err := s.Birth(ctx, structure(1), raftgroup.Options{}, alone(1)); !errors.Is(err, ErrDeleted) || !errors.As(err, &gone) {
+		if _, err := s.Birth(ctx, structure(1), api.Options{}, alone(1)); !errors.Is(err, ErrDeleted) || !errors.As(err, &gone) {
 			t.Fatalf("birth by a late subscriber: %v", err)
 		}
-		if next, err := s.Create(ctx, structure(1), raftgroup.Options{}, alone(1)); err != nil || !rec.Incarnation.Less(next.Incarnation) {
+		if next, err := s.Create(ctx, structure(1), api.Options{}, alone(1)); err != nil || !rec.Incarnation.Less(next.Incarnation) {
 			t.Fatalf("next life: %+v, %v", next, err)
 		}
 		for _, bad := range []id.Structure{ID, {}} {
-			if _, err := s.Birth(ctx, bad, raftgroup.Options{}, alone(1)); !errors.Is(err, ErrInvalid) {
+			if _, err := s.Birth(ctx, bad, api.Options{}, alone(1)); !errors.Is(err, ErrInvalid) {
 				t.Errorf("birth of %s: %v", bad, err)
 			}
 			if err := s.Delete(ctx, bad, 1); !errors.Is(err, ErrInvalid) {
@@ -112,7 +112,7 @@ func TestUnavailable(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
 			defer cancel()
 			began := time.Now()
-			_, err := s.Birth(ctx, structure(1), raftgroup.Options{}, alone(1))
+			_, err := s.Birth(ctx, structure(1), api.Options{}, alone(1))
 			if took := time.Since(began); took != 7*time.Second {
 				t.Errorf("gave up after %s", took)
 			}
@@ -143,7 +143,7 @@ func TestGivenUpAndWon(t *testing.T) {
 		e.set(func() { e.deaf = true })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := s.Birth(ctx, structure(1), raftgroup.Options{}, alone(1)); !errors.Is(err, ErrCatalogUnavailable) {
+		if _, err := s.Birth(ctx, structure(1), api.Options{}, alone(1)); !errors.Is(err, ErrCatalogUnavailable) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -154,7 +154,7 @@ func TestGivenUpAndWon(t *testing.T) {
 		e.set(func() { e.deaf = false })
 		e.sub().commits <- e.held[0]
 		time.Sleep(3 * s.cfg.Patience) // virtual
-		want := map[raftgroup.Token]id.Incarnation{prepared[0].Genesis.Token: {Birth: 1}}
+		want := map[api.Token]id.Incarnation{prepared[0].Genesis.Token: {Birth: 1}}
 		if len(e.Prepared()) != 0 || !maps.Equal(e.started(), want) {
 			t.Fatalf("%d prepared, started %v", len(e.Prepared()), e.started())
 		}
@@ -171,7 +171,7 @@ func TestCreatedAndDeletedUnheard(t *testing.T) {
 		e.set(func() { e.deaf = true })
 		created := make(chan error)
 		go func() {
-			_, err := s.Create(t.Context(), structure(1), raftgroup.Options{}, alone(1))
+			_, err := s.Create(t.Context(), structure(1), api.Options{}, alone(1))
 			created <- err
 		}()
 		synctest.Wait()
@@ -202,11 +202,11 @@ func TestCloseEndsRequests(t *testing.T) {
 		e.set(func() { e.deaf = true })
 		errs := make(chan error, 3)
 		go func() {
-			_, err := s.Birth(context.Background(), structure(1), raftgroup.Options{}, alone(1))
+			_, err := s.Birth(context.Background(), structure(1), api.Options{}, alone(1))
 			errs <- err
 		}()
 		go func() {
-			_, err := s.Birth(context.Background(), structure(2), raftgroup.Options{}, func([]id.Node) []id.Node { return nil })
+			_, err := s.Birth(context.Background(), structure(2), api.Options{}, func([]id.Node) []id.Node { return nil })
 			errs <- err
 		}()
 		go func() { errs <- s.Delete(context.Background(), structure(1), 1) }()
@@ -239,7 +239,7 @@ func TestSweep(t *testing.T) {
 		mine := map[id.Replica]id.Node{1: nodeID(1)}
 		leave := func(st, tok uint64, m map[id.Replica]id.Node) {
 			e.set(func() {
-				e.prepared[token(tok)] = raftgroup.Genesis{Group: id.Group{Structure: structure(st)}, Members: m, Token: token(tok)}
+				e.prepared[token(tok)] = api.Genesis{Group: id.Group{Structure: structure(st)}, Members: m, Token: token(tok)}
 			})
 		}
 		commit := func(c command) Result {
@@ -269,7 +269,7 @@ func TestSweep(t *testing.T) {
 		if left := e.Prepared(); len(left) != 1 || left[0].Genesis.Token != token(6) {
 			t.Fatalf("%d replicas left", len(left))
 		}
-		if !maps.Equal(e.started(), map[raftgroup.Token]id.Incarnation{token(1): {Birth: 1}}) {
+		if !maps.Equal(e.started(), map[api.Token]id.Incarnation{token(1): {Birth: 1}}) {
 			t.Fatalf("started: %v", e.started())
 		}
 		late := won
@@ -284,8 +284,8 @@ func TestSweep(t *testing.T) {
 func TestRefusedCalls(t *testing.T) {
 	run(t, func(t *testing.T, s *Service, e *fakeEngine) {
 		s.cfg.MaxPrepared = 1
-		genesis := func(n int, change func(*raftgroup.Genesis)) *catalogpb.PrepareRequest {
-			g := raftgroup.Genesis{Group: id.Group{Structure: structure(1)}, Members: members(n), Token: token(1)}
+		genesis := func(n int, change func(*api.Genesis)) *catalogpb.PrepareRequest {
+			g := api.Genesis{Group: id.Group{Structure: structure(1)}, Members: members(n), Token: token(1)}
 			if change != nil {
 				change(&g)
 			}
@@ -304,11 +304,11 @@ func TestRefusedCalls(t *testing.T) {
 			{methodPrepare, genesis(1, nil), ErrInvalid}, // names node 0 only
 			{methodPrepare, decided, ErrInvalid},
 			{methodPrepare, &catalogpb.PrepareRequest{}, ErrInvalid},
-			{methodPrepare, genesis(3, func(g *raftgroup.Genesis) { g.Token = raftgroup.Token{} }), ErrInvalid},
-			{methodPrepare, genesis(3, func(g *raftgroup.Genesis) { g.Group.Structure = ID }), ErrInvalid},
+			{methodPrepare, genesis(3, func(g *api.Genesis) { g.Token = api.Token{} }), ErrInvalid},
+			{methodPrepare, genesis(3, func(g *api.Genesis) { g.Group.Structure = ID }), ErrInvalid},
 			{methodStart, &catalogpb.StartRequest{Structure: st[:], Token: tok[:], Birth: 3}, nil}, // nothing here: nothing made
 			{methodPrepare, ok, nil},
-			{methodPrepare, genesis(3, func(g *raftgroup.Genesis) { g.Token = token(2) }), ErrBusy},
+			{methodPrepare, genesis(3, func(g *api.Genesis) { g.Token = token(2) }), ErrBusy},
 			{methodStart, &catalogpb.StartRequest{Structure: st[:], Token: tok[:]}, ErrInvalid},
 			{methodStart, &catalogpb.StartRequest{Structure: other[:], Token: tok[:], Birth: 3}, ErrInvalid},
 			{methodDiscard, &catalogpb.DiscardRequest{}, ErrInvalid},
@@ -360,7 +360,7 @@ func TestFirstMembers(t *testing.T) {
 		{n(4, 5, 6), n(5), 3, nodeID(4)},
 		{append([]id.Node{{}}, n(4, 5, 6, 7)...), n(5, 6, 7), 3, nodeID(4)},
 	} {
-		b := &birth{options: raftgroup.Options{Voters: c.voters}}
+		b := &birth{options: api.Options{Voters: c.voters}}
 		got := b.firstMembers(picked(func([]id.Node) []id.Node { return c.picked }, []id.Node{c.silent}))
 		if len(got) > 0 && checkFirstMembers(got) != nil {
 			t.Errorf("%v: not valid", got)
@@ -387,7 +387,7 @@ func TestAskedElsewhere(t *testing.T) {
 		b := newService(t, empty, net, 2, nil)
 		c := newService(t, asker, net, 3, fakeDirectory{nodeID(3), nodeID(2), nodeID(7), nodeID(1)})
 		three := func([]id.Node) []id.Node { return []id.Node{nodeID(3), nodeID(2), nodeID(1)} }
-		rec, err := c.Create(t.Context(), structure(1), raftgroup.Options{}, three)
+		rec, err := c.Create(t.Context(), structure(1), api.Options{}, three)
 		if err != nil || len(rec.Members) != 3 {
 			t.Fatalf("%+v, %v", rec, err)
 		}

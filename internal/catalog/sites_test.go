@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/internal/testing/timed"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // sites is a world in the data centers a, b and c, with round trips of 30, 70 and 100 ms.
@@ -61,15 +62,15 @@ type distancesFrom struct {
 func (d distancesFrom) Distance(to id.Node) time.Duration { return d.sites.rtt(d.node, to) }
 
 type withPrimary struct {
-	raftgroup.Directory
+	api.Directory
 	primary *atomic.Value
 }
 
-func (d withPrimary) Nodes() []raftgroup.Node {
+func (d withPrimary) Nodes() []api.Node {
 	nodes := d.Directory.Nodes()
 	for i, n := range nodes {
 		if n.DataCenter == d.primary.Load() {
-			nodes[i].Site = raftgroup.SiteNewPrimary
+			nodes[i].Site = api.SiteNewPrimary
 		}
 	}
 	return nodes
@@ -92,7 +93,7 @@ func (s *sites) must(err error) {
 }
 
 // open creates a structure on a node, and subscribes as a ready-made structure with timers does.
-func (s *sites) open(node int, opt raftgroup.Options) (id.Structure, *raftgroup.Subscription) {
+func (s *sites) open(node int, opt api.Options) (id.Structure, *raftgroup.Subscription) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), 20*time.Second)
 	defer cancel()
@@ -106,7 +107,7 @@ func (s *sites) open(node int, opt raftgroup.Options) (id.Structure, *raftgroup.
 		return placement.CandidatesFor(placement.Node{ID: p.node.ID, DataCenter: p.node.DataCenter}, structure, live, opt.Placement(), silent)
 	})
 	s.must(err)
-	sub, err := p.Subscribe(raftgroup.SubscriptionConfig{Structure: structure, Machine: &timed.Machine{}, Join: true})
+	sub, err := p.Subscribe(api.SubscriptionConfig{Structure: structure, Machine: &timed.Machine{}, Join: true})
 	s.must(err)
 	s.must(sub.AwaitLevel(ctx))
 	s.must(sub.ReadBarrier(ctx))
@@ -140,7 +141,7 @@ func (s *sites) awaitVoters(limit time.Duration, structure id.Structure, want ..
 // the joint configuration needs a majority of the former voters to be elected.
 func (s *sites) votersAgree(structure id.Structure) bool {
 	var voters map[id.Replica]id.Node
-	running := make(map[id.Node]raftgroup.GroupStatus)
+	running := make(map[id.Node]api.GroupStatus)
 	for _, n := range s.c.Nodes {
 		if st, _ := n.Host.GroupStatus(structure); n.Up() {
 			running[n.ID] = st
@@ -173,9 +174,9 @@ func (s *sites) start(node int) {
 func TestOpeningCostsSixPutsAcrossSites(t *testing.T) {
 	runSites(t, "abcabc", func(t *testing.T, s *sites) {
 		for node, n := range s.c.Nodes {
-			s.open(node, raftgroup.Options{}) // the node verifies its clock once
+			s.open(node, api.Options{}) // the node verifies its clock once
 			began := time.Now()
-			structure, sub := s.open(node, raftgroup.Options{})
+			structure, sub := s.open(node, api.Options{})
 			opened := time.Now()
 			_, err := sub.ProposeAndWait(t.Context(), timed.After(time.Hour))
 			s.must(err)
@@ -189,7 +190,7 @@ func TestOpeningCostsSixPutsAcrossSites(t *testing.T) {
 				t.Errorf("created in %s: led in %s, voters in %s", n.DataCenter, leader, voters)
 			}
 		}
-		structure, _ := s.open(0, raftgroup.Options{PreferredDataCenter: "c"})
+		structure, _ := s.open(0, api.Options{PreferredDataCenter: "c"})
 		if leader, _ := s.placed(structure); leader != "c" {
 			t.Errorf("led in %s, although c is preferred", leader)
 		}
@@ -201,10 +202,10 @@ func TestSpreadReturnsWithEachSite(t *testing.T) {
 	for _, layout := range []string{"abcabc", "aaabc", "aaaabc"} {
 		t.Run(layout, func(t *testing.T) {
 			runSites(t, layout, func(t *testing.T, s *sites) {
-				structure, _ := s.open(0, raftgroup.Options{})
+				structure, _ := s.open(0, api.Options{})
 				for _, site := range []string{"c", "b", "a"} {
 					s.eachOf(site, s.crash)
-					during, _ := s.open(strings.IndexFunc(layout, func(r rune) bool { return string(r) != site }), raftgroup.Options{})
+					during, _ := s.open(strings.IndexFunc(layout, func(r rune) bool { return string(r) != site }), api.Options{})
 					time.Sleep(80 * time.Second) // beyond ReplaceAfter
 					s.eachOf(site, s.start)
 					s.awaitVoters(15*time.Second, structure, "abc")
@@ -226,7 +227,7 @@ func TestCreationWhileFarSiteIsSilent(t *testing.T) {
 			return s.delay(from, to)
 		})
 		began := time.Now()
-		structure, _ := s.open(0, raftgroup.Options{})
+		structure, _ := s.open(0, api.Options{})
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("it took %s", took)
 		}
@@ -241,8 +242,8 @@ func TestCreationWhileFarSiteIsSilent(t *testing.T) {
 
 func TestPrimaryOfTwoSitesHasEveryMajority(t *testing.T) {
 	runSites(t, "bbbaa", func(t *testing.T, s *sites) {
-		structure, _ := s.open(0, raftgroup.Options{})
-		own, _ := s.open(0, raftgroup.Options{PreferredDataCenter: "a"})
+		structure, _ := s.open(0, api.Options{})
+		own, _ := s.open(0, api.Options{PreferredDataCenter: "a"})
 		for _, want := range []struct{ primary, voters, catalog string }{{"a", "aab", "aab"}, {"b", "abb", "aabbb"}, {"a", "aab", "aab"}} {
 			s.primary.Store(want.primary)
 			s.awaitVoters(15*time.Second, structure, want.voters)

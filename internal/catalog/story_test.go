@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestStories plays testdata/stories: births of structures that are cut short at
@@ -231,7 +232,7 @@ func (tl *teller) begin(sc *script, limit time.Duration) (catalog.Record, error)
 		case <-ctx.Done():
 		}
 	}()
-	rec, err := p.svc.Birth(ctx, tl.last, raftgroup.Options{}, tl.pick)
+	rec, err := p.svc.Birth(ctx, tl.last, api.Options{}, tl.pick)
 	if sc.at == "" || sc.victim.dead.Load() {
 		return rec, err
 	}
@@ -330,7 +331,7 @@ func (tl *teller) again() {
 	before, err := tl.confirmed()
 	ctx, cancel := context.WithTimeout(tl.t.Context(), 5*time.Minute)
 	defer cancel()
-	rec, berr := tl.process("third").svc.Birth(ctx, tl.last, raftgroup.Options{}, tl.pick)
+	rec, berr := tl.process("third").svc.Birth(ctx, tl.last, api.Options{}, tl.pick)
 	if berr != nil {
 		tl.say("a birth again: %v", berr)
 		return

@@ -5,16 +5,16 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // succession describes the history that a structure created after r replaces, or is nil if there is none.
 // A catalog whose index has passed recoveryGap was recovered or restored, and may have lost any name.
-func (r Record) succession(index uint64) *raftgroup.Succession {
+func (r Record) succession(index uint64) *api.Succession {
 	if r.Deleted == 0 && r.Follows == 0 && index < recoveryGap {
 		return nil
 	}
-	return &raftgroup.Succession{Leases: r.Leases}
+	return &api.Succession{Leases: r.Leases}
 }
 
 // leaseReporter is an Engine that tells which leases outlast a deletion, as *raftgroup.Host does.
@@ -31,9 +31,9 @@ func (e *env) endGroup(ctx context.Context, rec Record) (time.Duration, error) {
 }
 
 // endedLeases describes the sessions of a group that has just ended. It is nil if none had a TTL.
-func (e *env) endedLeases(ttl time.Duration) *raftgroup.Leases {
+func (e *env) endedLeases(ttl time.Duration) *api.Leases {
 	if ttl == 0 {
 		return nil
 	}
-	return &raftgroup.Leases{Ended: e.cfg.Clock.Now(), TTL: ttl}
+	return &api.Leases{Ended: e.cfg.Clock.Now(), TTL: ttl}
 }

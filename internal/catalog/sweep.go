@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -50,7 +50,7 @@ type sweeper struct {
 // decided: those of groups that were rebuilt elsewhere, those that were prepared for a
 // birth and left alone, and those of structures that were deleted.
 func (sw *sweeper) sweepLoop() {
-	seen, groups := make(map[raftgroup.Token]time.Time), newSweepState()
+	seen, groups := make(map[api.Token]time.Time), newSweepState()
 	timeline, _ := sw.timeline()
 	often := max(sw.cfg.Patience/sweepsPerPatience, time.Millisecond)
 	for wait := max(often/firstSweepShare, time.Millisecond); sw.pause(sw.ctx, wait); {
@@ -80,15 +80,15 @@ func (sw *sweeper) sweepLoop() {
 // down for a while gives the creator time. One that cannot be settled, as on a disk that
 // has failed, has its next turn after as long. The error is that of a catalog which does
 // not answer: then the rest has to wait too.
-func (sw *sweeper) sweepPrepared(seen map[raftgroup.Token]time.Time) error {
+func (sw *sweeper) sweepPrepared(seen map[api.Token]time.Time) error {
 	now := sw.cfg.Clock.Now()
 	prepared := sw.cfg.Engine.Prepared()
-	present := make(map[raftgroup.Token]bool, len(prepared))
+	present := make(map[api.Token]bool, len(prepared))
 	for _, p := range prepared {
 		present[p.Genesis.Token] = true
 	}
-	maps.DeleteFunc(seen, func(t raftgroup.Token, _ time.Time) bool { return !present[t] })
-	var due []raftgroup.Genesis
+	maps.DeleteFunc(seen, func(t api.Token, _ time.Time) bool { return !present[t] })
+	var due []api.Genesis
 	for _, p := range prepared {
 		since, ok := seen[p.Genesis.Token]
 		if !ok {
@@ -111,7 +111,7 @@ func (sw *sweeper) sweepPrepared(seen map[raftgroup.Token]time.Time) error {
 
 // settleAll settles some at the same time. The error is that of a catalog which
 // does not answer.
-func (sw *sweeper) settleAll(some []raftgroup.Genesis) error {
+func (sw *sweeper) settleAll(some []api.Genesis) error {
 	errs := make([]error, len(some))
 	sw.atOnce(len(some), func(i int) { errs[i] = sw.settle(some[i]) })
 	for i, err := range errs {
@@ -126,14 +126,14 @@ func (sw *sweeper) settleAll(some []raftgroup.Genesis) error {
 }
 
 // busyWith reports whether a birth of this process is under way with a token.
-func (cr *creator) busyWith(t raftgroup.Token) bool {
+func (cr *creator) busyWith(t api.Token) bool {
 	_, ok := cr.active.Load(t)
 	return ok
 }
 
 // settle has the catalog decide about a prepared replica: a token that has a
 // record has won, any other is abandoned, and can never win from then on.
-func (sw *sweeper) settle(genesis raftgroup.Genesis) error {
+func (sw *sweeper) settle(genesis api.Genesis) error {
 	structure := genesis.Group.Structure
 	ctx, cancel := sw.tasks.Within(sw.ctx, 2*sw.cfg.CallTimeout)
 	defer cancel()
@@ -225,7 +225,7 @@ func (sw *sweeper) lookAtAll(st *sweepState, now time.Time, waiting []id.Structu
 	st.forget(groups)
 	var catalog id.Incarnation // of the replica of the catalog here
 	var alone []id.Group       // nobody leads them, as far as is known here
-	var ended []*raftgroup.GroupStatus
+	var ended []*api.GroupStatus
 	led := make(map[id.Group]bool)
 	outdated := false
 	for g := range groups {
@@ -328,7 +328,7 @@ func due[K comparable](at map[K]time.Time, all []K, now time.Time, first, again 
 
 // forget drops what is not here any more. Most of it is empty most of the time,
 // and then costs nothing.
-func (st *sweepState) forget(groups iter.Seq[*raftgroup.GroupStatus]) {
+func (st *sweepState) forget(groups iter.Seq[*api.GroupStatus]) {
 	if len(st.ended)+len(st.refused)+len(st.unconfirmed) == 0 {
 		return
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestSweepSettlesSomeAtOnce: births that came to nothing have left forty prepared
@@ -19,11 +19,11 @@ import (
 // more, and when it answers all are gone soon, but for the one that was born.
 func TestSweepSettlesSomeAtOnce(t *testing.T) {
 	run(t, func(t *testing.T, s *Service, e *fakeEngine) {
-		rec, err := s.Create(t.Context(), structure(1), raftgroup.Options{}, alone(1))
+		rec, err := s.Create(t.Context(), structure(1), api.Options{}, alone(1))
 		if err != nil {
 			t.Fatal(err)
 		}
-		var token raftgroup.Token
+		var token api.Token
 		for won, born := range e.started() {
 			token = won
 			if born != rec.Incarnation {
@@ -35,9 +35,9 @@ func TestSweepSettlesSomeAtOnce(t *testing.T) {
 			e.deaf = true
 			// As if nobody had told this node of the birth.
 			delete(e.begun, token)
-			e.prepared[token] = raftgroup.Genesis{Group: id.Group{Structure: structure(1)}, Members: rec.Members, Token: token}
+			e.prepared[token] = api.Genesis{Group: id.Group{Structure: structure(1)}, Members: rec.Members, Token: token}
 			for n := range left {
-				g := raftgroup.Genesis{Group: id.Group{Structure: structure(uint64(n + 2))}, Members: rec.Members, Token: raftgroup.Token{1: byte(n + 1), 2: 77}}
+				g := api.Genesis{Group: id.Group{Structure: structure(uint64(n + 2))}, Members: rec.Members, Token: api.Token{1: byte(n + 1), 2: 77}}
 				e.prepared[g.Token] = g
 			}
 		})
@@ -73,7 +73,7 @@ func TestSweepSettlesSomeAtOnce(t *testing.T) {
 func TestSweepOnAFailedDisk(t *testing.T) {
 	run(t, func(t *testing.T, s *Service, e *fakeEngine) {
 		e.set(func() { e.failed = errors.New("the disk has failed") })
-		rec, err := s.Create(t.Context(), structure(1), raftgroup.Options{}, alone(1))
+		rec, err := s.Create(t.Context(), structure(1), api.Options{}, alone(1))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -105,9 +105,9 @@ func TestSweepAsksAboutAll(t *testing.T) {
 		}
 		e.set(func() {
 			for i := range uint64(lost) {
-				e.groups = append(e.groups, &raftgroup.GroupStatus{Group: id.Group{Structure: structure(i + 1), Incarnation: id.Incarnation{Birth: 1}}})
+				e.groups = append(e.groups, &api.GroupStatus{Group: id.Group{Structure: structure(i + 1), Incarnation: id.Incarnation{Birth: 1}}})
 			}
-			e.groups = append(e.groups, &raftgroup.GroupStatus{Group: deleted})
+			e.groups = append(e.groups, &api.GroupStatus{Group: deleted})
 			e.waiting = []id.Structure{awaited.Structure}
 		})
 		time.Sleep(2 * time.Minute)

@@ -8,21 +8,21 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // idleEngine hosts replicas that nothing happens to.
 type idleEngine struct {
 	*fakeEngine
-	groups  []*raftgroup.GroupStatus
+	groups  []*api.GroupStatus
 	waiting []id.Structure
 	aside   []id.Group
 	news    uint64
 	looks   int
 }
 
-func (e *idleEngine) Statuses() iter.Seq[*raftgroup.GroupStatus] {
-	return func(yield func(*raftgroup.GroupStatus) bool) {
+func (e *idleEngine) Statuses() iter.Seq[*api.GroupStatus] {
+	return func(yield func(*api.GroupStatus) bool) {
 		e.looks++
 		for _, g := range e.groups {
 			if !yield(g) {
@@ -50,9 +50,9 @@ func (*idleDirectory) Rebuilt() map[id.Structure]id.Incarnation { return nil }
 func idleService(n int) (*Service, *idleEngine, *idleDirectory, *sweepState) {
 	e, d := &idleEngine{}, &idleDirectory{}
 	for i := range n {
-		e.groups = append(e.groups, &raftgroup.GroupStatus{
+		e.groups = append(e.groups, &api.GroupStatus{
 			Group: id.Group{Structure: structure(uint64(i + 1)), Incarnation: id.Incarnation{Birth: uint64(i + 1)}}, IsLeader: i%3 == 0,
-			Leader: 1, Voters: members(3), Options: raftgroup.Options{Voters: 3},
+			Leader: 1, Voters: members(3), Options: api.Options{Voters: 3},
 		})
 	}
 	st := newSweepState()
@@ -154,10 +154,10 @@ func TestSweepRationsQuestions(t *testing.T) {
 		holder := holders[1]
 		d.set(Incarnation, holder.cfg.Node)
 		const known, news = 3 * perSweep, perSweep + 8
-		var groups []*raftgroup.GroupStatus
+		var groups []*api.GroupStatus
 		for i := range uint64(known + news) {
 			born := mustCommit(t, holder, create(i+1, i+1, 0))
-			groups = append(groups, &raftgroup.GroupStatus{
+			groups = append(groups, &api.GroupStatus{
 				Group: born.Record.Group(), IsLeader: true, Voters: born.Record.Members, Options: born.Record.Options, Applied: 9,
 			})
 		}

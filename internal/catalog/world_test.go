@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const patience = 3 * time.Second
@@ -24,7 +25,7 @@ const patience = 3 * time.Second
 type world struct {
 	t           *testing.T
 	c           *rig.Cluster
-	directories map[id.Node]raftgroup.Directory
+	directories map[id.Node]api.Directory
 	deferrals   map[id.Node]catalog.Deferral
 	distances   map[id.Node]catalog.Distances
 	log         *slog.Logger // of all services, if it is set before they start
@@ -53,7 +54,7 @@ type process struct {
 var errDead = errors.New("this process has died")
 
 func newWorld(t *testing.T, nodes int, seed uint64) *world {
-	w := &world{t: t, c: rig.New(t, nodes, seed), processes: make(map[id.Node]*process), directories: make(map[id.Node]raftgroup.Directory)}
+	w := &world{t: t, c: rig.New(t, nodes, seed), processes: make(map[id.Node]*process), directories: make(map[id.Node]api.Directory)}
 	w.c.Tune = func(cfg *raftgroup.Config) { w.directories[cfg.Node] = cfg.Directory }
 	w.c.Wrap = func(n *rig.Node) rig.Handler { return w.newProcess(n) }
 	t.Cleanup(func() {
@@ -222,7 +223,7 @@ func (p *process) HandleCall(ctx context.Context, from id.Node, method uint16, r
 }
 
 // HandleMessage drops what comes to a process that has died.
-func (p *process) HandleMessage(from id.Node, m raftgroup.Message) {
+func (p *process) HandleMessage(from id.Node, m api.Message) {
 	if !p.dead.Load() {
 		p.Host.HandleMessage(from, m)
 	}
@@ -264,7 +265,7 @@ func (p *process) step(what string, to id.Node, do func() error) error {
 }
 
 type deadlyNetwork struct {
-	raftgroup.Network
+	api.Network
 	p *process
 }
 
@@ -285,15 +286,15 @@ type deadlyEngine struct {
 	p *process
 }
 
-func (d deadlyEngine) Prepare(g raftgroup.Genesis) error {
+func (d deadlyEngine) Prepare(g api.Genesis) error {
 	return d.p.step("prepare", d.p.node.ID, func() error { return d.Engine.Prepare(g) })
 }
 
-func (d deadlyEngine) StartPrepared(ctx context.Context, t raftgroup.Token, born id.Incarnation) error {
+func (d deadlyEngine) StartPrepared(ctx context.Context, t api.Token, born id.Incarnation) error {
 	return d.p.step("start", d.p.node.ID, func() error { return d.Engine.StartPrepared(ctx, t, born) })
 }
 
-func (d deadlyEngine) DiscardPrepared(ctx context.Context, t raftgroup.Token) error {
+func (d deadlyEngine) DiscardPrepared(ctx context.Context, t api.Token) error {
 	return d.p.step("discard", d.p.node.ID, func() error { return d.Engine.DiscardPrepared(ctx, t) })
 }
 

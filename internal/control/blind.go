@@ -10,7 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // blind is a state machine without state, whose result is the index of a change.
@@ -20,17 +20,17 @@ type blind struct {
 
 var _ ability.Proxy = blind{}
 
-// Apply implements raftgroup.StateMachine. A subscription calls ApplyCommit instead.
+// Apply implements api.StateMachine. A subscription calls ApplyCommit instead.
 func (blind) Apply(uint64, [][]byte) []any { return nil }
 
 // ApplyCommit implements copycat.CommitApplier.
-func (blind) ApplyCommit(c raftgroup.Commit, _ [][]byte) []any { return []any{c.Position.Index()} }
+func (blind) ApplyCommit(c api.Commit, _ [][]byte) []any { return []any{c.Position.Index()} }
 
 // ActsForAnotherProcess tells the engine that the session belongs to a command. It is then never asked for a
 // snapshot, and if it has a TTL, only Unsubscribe ends it early.
 func (blind) ActsForAnotherProcess() {}
 
-// Capture implements raftgroup.StateMachine. It is called only for a structure without an initial state.
+// Capture implements api.StateMachine. It is called only for a structure without an initial state.
 func (b blind) Capture() (func(io.Writer) error, error) {
 	if b.base == nil {
 		return nil, errors.New("the session of a copycat command has no state")
@@ -41,14 +41,14 @@ func (b blind) Capture() (func(io.Writer) error, error) {
 	}, nil
 }
 
-// Restore implements raftgroup.StateMachine.
+// Restore implements api.StateMachine.
 func (blind) Restore(io.Reader) error { return nil }
 
 // OnSession makes Unsubscribe wait until the end of the session has committed.
-func (blind) OnSession(raftgroup.Commit, raftgroup.SessionChange) {}
+func (blind) OnSession(api.Commit, api.SessionChange) {}
 
 // OnEpoch makes a restored structure begin its epoch before the change.
-func (blind) OnEpoch(raftgroup.Commit) {}
+func (blind) OnEpoch(api.Commit) {}
 
 // create makes a structure as a program's Open does, with the command's snapshot as the first subscriber's state.
 // It continues if the command is interrupted, so that the structure is not left without a state.
@@ -60,12 +60,12 @@ func (d *data) create(ctx context.Context, req nodestatus.Creation) (none struct
 	deadline, _ := ctx.Deadline() // every request has one
 	ctx, cancel := context.WithDeadline(n.Context(), deadline)
 	defer cancel()
-	err := n.Structures().Create(ctx, &s, raftgroup.OptionsChange{})
+	err := n.Structures().Create(ctx, &s, api.OptionsChange{})
 	exists := errors.Is(err, catalog.ErrExists)
 	if err != nil && (!exists || !req.MayExist) {
 		return none, err
 	}
-	sub, err := n.Structures().Subscribe(ctx, &s, raftgroup.SubscriptionConfig{Machine: blind{req.Snapshot}}, raftgroup.OptionsChange{})
+	sub, err := n.Structures().Subscribe(ctx, &s, api.SubscriptionConfig{Machine: blind{req.Snapshot}}, api.OptionsChange{})
 	if err != nil {
 		return none, err
 	}

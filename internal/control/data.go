@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -128,7 +129,7 @@ func (d *data) awaitGone(ctx context.Context, group id.Group) error {
 			return nil
 		}
 		switch now, err := d.locate(ctx, group.Structure); {
-		case errors.Is(err, raftgroup.ErrDeleted):
+		case errors.Is(err, api.ErrDeleted):
 			return err
 		case err == nil && group.Incarnation.Less(now.Group.Incarnation):
 			return errors.New("the structure was recovered, or deleted and created again")
@@ -216,7 +217,7 @@ func (d *data) proposeHere(ctx context.Context, p nodestatus.Proposal) (nodestat
 	if p.Encrypted && p.Change != nil {
 		return nodestatus.Proposed{Refusal: "an encrypted change needs a session"}, nil
 	}
-	cfg := raftgroup.SubscriptionConfig{Structure: p.Group.Structure, Machine: blind{}, MaxProposal: n.MaxProposalBytes, Relay: p.Encrypted}
+	cfg := api.SubscriptionConfig{Structure: p.Group.Structure, Machine: blind{}, MaxProposal: n.MaxProposalBytes, Relay: p.Encrypted}
 	if p.Lease != nil {
 		if cfg.SessionTTL = p.Lease.TTL; raftgroup.CheckSessionTTL(cfg.SessionTTL) != nil || cfg.SessionTTL > nodestatus.MaxLeaseTTL {
 			return nodestatus.Proposed{Refusal: "the TTL is out of range"}, nil
@@ -243,7 +244,7 @@ func (d *data) unsubscribe(sub *raftgroup.Subscription) {
 }
 
 // commit proposes p's change in a session, or in any if that is zero.
-func commit(ctx context.Context, sub *raftgroup.Subscription, session raftgroup.SessionID, p nodestatus.Proposal) (nodestatus.Proposed, error) {
+func commit(ctx context.Context, sub *raftgroup.Subscription, session api.SessionID, p nodestatus.Proposal) (nodestatus.Proposed, error) {
 	if p.Change == nil {
 		_, err := sub.Session(ctx)
 		return nodestatus.Proposed{}, err
@@ -255,7 +256,7 @@ func commit(ctx context.Context, sub *raftgroup.Subscription, session raftgroup.
 	if index, ok := result.(uint64); ok {
 		return nodestatus.Proposed{Index: index}, nil
 	}
-	if errors.Is(err, raftgroup.ErrOutcomeUnknown) || errors.Is(err, raftgroup.ErrNoResult) {
+	if errors.Is(err, api.ErrOutcomeUnknown) || errors.Is(err, api.ErrNoResult) {
 		return nodestatus.Proposed{}, err
 	}
 	return nodestatus.Proposed{Refusal: nodestatus.Refusal(fmt.Sprint(err))}, nil

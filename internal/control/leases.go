@@ -30,7 +30,7 @@ type leases struct {
 
 type heldSession struct {
 	group   id.Group
-	session raftgroup.SessionID
+	session api.SessionID
 }
 
 // lease is a session that a command renews, or else a relay that waits for one encrypted change.
@@ -82,7 +82,7 @@ func (d *data) openLease(ctx context.Context, p nodestatus.Proposal, sub *raftgr
 // commitOnce commits an encrypted change in the session that has waited for it, and ends that.
 func (ls *leases) commitOnce(ctx context.Context, p nodestatus.Proposal) (nodestatus.Proposed, error) {
 	ls.mu.Lock()
-	l := ls.all[heldSession{p.Group, raftgroup.SessionID(p.In.Session)}]
+	l := ls.all[heldSession{p.Group, api.SessionID(p.In.Session)}]
 	taken := l != nil && !l.renewable && l.expiry.Stop()
 	ls.mu.Unlock()
 	if !taken {
@@ -126,7 +126,7 @@ func (ls *leases) step(ctx context.Context, p nodestatus.Proposal) (nodestatus.P
 func (ls *leases) extend(p nodestatus.Proposal) *lease {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	switch l := ls.all[heldSession{p.Group, raftgroup.SessionID(p.In.Session)}]; {
+	switch l := ls.all[heldSession{p.Group, api.SessionID(p.In.Session)}]; {
 	case l != nil && l.evicted.Err() != nil && !p.Lease.End:
 		return l
 	case l == nil || !l.renewable || !l.expiry.Stop():

@@ -18,7 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
 	"github.com/copycat-replication/copycat/internal/text/suggest"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // stepTimeout bounds one call to a node that may be down.
@@ -184,7 +184,7 @@ func (m *maintenance) drainHere(ctx context.Context, order drainOrder) (nodestat
 	for _, o := range n.Peers.Gossip().Nodes() {
 		staying[o.ID] = o.Alive && !o.Drained && !slices.Contains(order.Together, o.ID)
 	}
-	var voting []*raftgroup.GroupStatus
+	var voting []*api.GroupStatus
 	for g := range n.Host.Statuses() {
 		if g.IsLeader && !g.Deleted {
 			out.Leads++
@@ -202,7 +202,7 @@ func (m *maintenance) drainHere(ctx context.Context, order drainOrder) (nodestat
 	return out, nil
 }
 
-func hasQuorumAmong(g *raftgroup.GroupStatus, staying map[id.Node]bool) bool {
+func hasQuorumAmong(g *api.GroupStatus, staying map[id.Node]bool) bool {
 	return !g.Joint && majority.Joint(g.Voters, nil, func(_ id.Replica, voter id.Node) bool { return staying[voter] })
 }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -34,7 +34,7 @@ type goal struct {
 
 // confirmQuorums counts the groups in which no majority of voters confirms that it works without the nodes that do not
 // stay. It also returns the nodes that have not confirmed all their voters. Gossip notices a stopped node too late for this.
-func (m *maintenance) confirmQuorums(ctx context.Context, groups []*raftgroup.GroupStatus, staying map[id.Node]bool) (unconfirmed int, lacking []id.Node) {
+func (m *maintenance) confirmQuorums(ctx context.Context, groups []*api.GroupStatus, staying map[id.Node]bool) (unconfirmed int, lacking []id.Node) {
 	stopping := slices.DeleteFunc(slices.Collect(maps.Keys(staying)), func(n id.Node) bool { return staying[n] })
 	goals := make(map[id.Node][]goal)
 	for _, g := range groups {
@@ -86,7 +86,7 @@ func (m *maintenance) votesHere(ctx context.Context, req votesRequest) ([]bool, 
 		for i, asked := range req.Groups {
 			if replica, here := n.Host.Group(asked.Group.Structure); here && !ready[i] {
 				g := replica.Status()
-				works := g.Voter && !g.Joint && !g.Failed && !g.DiskFull && !g.Leaderless && g.Role != raftgroup.RoleAwaitingSnapshot
+				works := g.Voter && !g.Joint && !g.Failed && !g.DiskFull && !g.Leaderless && g.Role != api.RoleAwaitingSnapshot
 				ready[i] = works && g.Group == asked.Group && g.Commit >= asked.Commit && !slices.Contains(lost, g.LeaderNode)
 			}
 		}

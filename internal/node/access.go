@@ -9,7 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Context ends when Shutdown begins.
@@ -26,7 +26,7 @@ func (n *Node) CheckID(s *id.Structure) error {
 	case *s == catalog.ID:
 		return fmt.Errorf("%w: %s is CopyCat's own catalog", id.ErrMalformed, s)
 	case n.ctx.Err() != nil:
-		return fmt.Errorf("structure %s: %w", s, raftgroup.ErrClosed)
+		return fmt.Errorf("structure %s: %w", s, api.ErrClosed)
 	}
 	return nil
 }
@@ -34,7 +34,7 @@ func (n *Node) CheckID(s *id.Structure) error {
 // Within bounds a caller's context by the node's life, with ErrClosed as the cause.
 func (n *Node) Within(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(causeless{ctx})
-	stop := context.AfterFunc(n.ctx, func() { cancel(raftgroup.ErrClosed) })
+	stop := context.AfterFunc(n.ctx, func() { cancel(api.ErrClosed) })
 	return ctx, func() { stop(); cancel(nil) }
 }
 
@@ -47,12 +47,12 @@ func (causeless) Value(any) any { return nil }
 // Explain adds to an error what is behind it on this node: that it has ended, or that
 // it cannot write, so that its replica of the catalog stands still. It also adds names to IDs.
 func (n *Node) Explain(err error) error {
-	if err == nil || errors.Is(err, raftgroup.ErrClosed) {
+	if err == nil || errors.Is(err, api.ErrClosed) {
 		return err
 	}
 	err = names.AnnotateError(err, n.NameOf)
 	if n.Closed() {
-		return fmt.Errorf("%w: %w", raftgroup.ErrClosed, err)
+		return fmt.Errorf("%w: %w", api.ErrClosed, err)
 	}
 	if disk := n.stores.Log.Health(); disk != nil && errors.Is(err, catalog.ErrCatalogUnavailable) {
 		return fmt.Errorf("%w; on this node: %w", err, disk)

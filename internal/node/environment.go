@@ -9,7 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/internal/vfs"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -21,7 +21,7 @@ type Environment struct {
 
 	Network   gossip.Network   // nil: the operating system's
 	Control   net.Listener     // nil: a socket in the data directory
-	BootClock raftgroup.Clock  // nil: the operating system's
+	BootClock api.Clock        // nil: the operating system's
 	Wall      func() time.Time // the time of day; nil: time.Now
 	Entropy   io.Reader        // for a new node's ID; nil: crypto/rand
 

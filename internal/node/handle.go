@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Handle gives this package's functions, and nothing outside this module, access to what is behind the
@@ -19,7 +20,7 @@ import (
 // It has no exported field, so that encoding that value cannot reveal the cluster key.
 type Handle struct {
 	n     hiddenNode
-	ring  *raftgroup.Keyring
+	ring  *api.Keyring
 	stale bool
 }
 
@@ -41,7 +42,7 @@ type handled interface{ handle() Handle }
 func (h Handle) handle() Handle { return h }
 
 // NewHandle returns a handle of n. ring may be nil.
-func NewHandle(n *Node, ring *raftgroup.Keyring) Handle { return Handle{n: n, ring: ring} }
+func NewHandle(n *Node, ring *api.Keyring) Handle { return Handle{n: n, ring: ring} }
 
 // Of returns the node behind a copycat.CopyCat. For a wrapper or a mock the error is errors.ErrUnsupported.
 func Of(cc interface{ Shutdown() }) (*Node, error) {
@@ -52,7 +53,7 @@ func Of(cc interface{ Shutdown() }) (*Node, error) {
 }
 
 // KeyringOf returns the keyring of a result of copycat.Encrypted, and nil for any other copycat.CopyCat.
-func KeyringOf(cc interface{ Shutdown() }) *raftgroup.Keyring {
+func KeyringOf(cc interface{ Shutdown() }) *api.Keyring {
 	if h, ok := cc.(handled); ok {
 		return h.handle().ring
 	}
@@ -66,7 +67,7 @@ func MarkStale(h *Handle) { h.stale = true }
 func IsStale(subscription handled) bool { return subscription.handle().stale }
 
 // Offers returns the registry of a subscription's node, which is nil for a mock's, and the subscription's keyring.
-func Offers(subscription handled) (*inquiry.Registry, *raftgroup.Keyring) {
+func Offers(subscription handled) (*inquiry.Registry, *api.Keyring) {
 	if n := nodeOf(subscription); n != nil {
 		return &n.offers, subscription.handle().ring
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // farewellTime bounds how long the last word to the other nodes may take: they
@@ -20,10 +21,10 @@ func (n *Node) Depart(ctx context.Context) error {
 	ctx, cancel := n.Within(ctx)
 	defer cancel()
 	if n.Closed() {
-		return fmt.Errorf("leave: %w", raftgroup.ErrClosed)
+		return fmt.Errorf("leave: %w", api.ErrClosed)
 	}
 	if !n.leaving.CompareAndSwap(false, true) {
-		return fmt.Errorf("leave: %w", raftgroup.ErrLeaving)
+		return fmt.Errorf("leave: %w", api.ErrLeaving)
 	}
 	if err := n.vacate(ctx); err != nil {
 		n.leaving.Store(false)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/structure/keeper"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // loopLimit is how long a node that stops waits for all loops together, once it has cancelled them. A handler may
@@ -19,7 +19,7 @@ const loopLimit = 2 * time.Second
 const drainLimit = time.Second
 
 // ErrExiting is the cause with which Shutdown and Leave cancel a loop. It matches ErrClosed.
-var ErrExiting = fmt.Errorf("%w: the node shuts down or leaves", raftgroup.ErrClosed)
+var ErrExiting = fmt.Errorf("%w: the node shuts down or leaves", api.ErrClosed)
 
 // Loop says where a loop's work commits.
 type Loop struct {

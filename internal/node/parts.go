@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/structure/lifecycle"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // The packages that work inside a node (control, lifecycle, backup and shardset) are handed their parts. Those above
@@ -91,7 +92,7 @@ func (n *Node) HandleCalls(service string, handler rpc.Handler) (stop func(), er
 // Call implements copycat.Call.
 func (n *Node) Call(ctx context.Context, nodeID, service string, request []byte) ([]byte, error) {
 	if n.Closed() {
-		return nil, rpc.Undelivered(nodeID, service, raftgroup.ErrClosed)
+		return nil, rpc.Undelivered(nodeID, service, api.ErrClosed)
 	}
 	return rpc.Call(ctx, n.transport, nodeID, service, request, n.Explain)
 }
@@ -132,7 +133,7 @@ func (n *Node) RecordBackup(began time.Time) error {
 }
 
 // ReplaceStructure implements copycat.ReplaceStructure. ring may be nil.
-func (n *Node) ReplaceStructure(ctx context.Context, r io.Reader, s *id.Structure, opt backup.RestoreOptions, ring *raftgroup.Keyring) (backup.Info, error) {
+func (n *Node) ReplaceStructure(ctx context.Context, r io.Reader, s *id.Structure, opt backup.RestoreOptions, ring *api.Keyring) (backup.Info, error) {
 	ctx, cancel := n.Within(ctx)
 	defer cancel()
 	return backup.ReplaceStructure(ctx, n.backups(), r, s, opt, ring)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestQuorumProbeTellsAnElectionFromALostQuorum(t *testing.T) {
@@ -15,8 +15,8 @@ func TestQuorumProbeTellsAnElectionFromALostQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		c.Net.SetLatency(100 * time.Millisecond) // so that an election lasts several ticks
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
-		status := func(n *rig.Node) raftgroup.GroupStatus {
+		s := c.Born(rig.Structure(1), 3, api.Options{})
+		status := func(n *rig.Node) api.GroupStatus {
 			g, _ := n.Host.Group(s)
 			return g.Status()
 		}

@@ -7,12 +7,12 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // SessionStatus is copycat.SessionStatus.
 type SessionStatus struct {
-	ID          raftgroup.SessionID
+	ID          api.SessionID
 	NodeID      string
 	EarlyExpiry bool
 	Preference  int
@@ -32,7 +32,7 @@ func Sessions(ctx context.Context, subscription handled, s id.Structure) ([]Sess
 	if err != nil {
 		return nil, n.Explain(err)
 	}
-	var options raftgroup.Options
+	var options api.Options
 	if g, here := n.host.Group(s); here {
 		options = g.Status().Options
 	}
@@ -41,7 +41,7 @@ func Sessions(ctx context.Context, subscription handled, s id.Structure) ([]Sess
 	for _, session := range slices.Sorted(maps.Keys(owners)) {
 		owner := owners[session]
 		_, isEarly := early[session]
-		all = append(all, SessionStatus{ID: raftgroup.SessionID(session), NodeID: owner.String(), EarlyExpiry: isEarly, Preference: scores[owner]})
+		all = append(all, SessionStatus{ID: api.SessionID(session), NodeID: owner.String(), EarlyExpiry: isEarly, Preference: scores[owner]})
 	}
 	return all, nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // prepareUpgrade reads or creates the node's record of the upgrade.
@@ -37,7 +38,7 @@ func (n *Node) HoldUpgrade(ctx context.Context, hold bool) error {
 
 func (n *Node) changeUpgrade(ctx context.Context, change func(context.Context) error) error {
 	if n.Closed() {
-		return raftgroup.ErrClosed
+		return api.ErrClosed
 	}
 	if err := ctx.Err(); err != nil {
 		return err

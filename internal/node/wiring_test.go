@@ -10,7 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/transport"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestEngineHearsOfAFullQueue: where too much waits for a node, the engine is told that there
@@ -32,11 +32,11 @@ func TestEngineHearsOfAFullQueue(t *testing.T) {
 	defer tr.Close()
 	out := outbound{tr}
 	for range 8 {
-		if err = out.Send(id.Node{2}, raftgroup.Message{Payload: make([]byte, 2<<10)}); err != nil {
+		if err = out.Send(id.Node{2}, api.Message{Payload: make([]byte, 2<<10)}); err != nil {
 			break
 		}
 	}
-	if !errors.Is(err, raftgroup.ErrBusy) {
+	if !errors.Is(err, api.ErrBusy) {
 		t.Error(err)
 	}
 }
@@ -49,7 +49,7 @@ func TestBusyStreamIsTheEnginesBusy(t *testing.T) {
 		_, err := fetched{io.NopCloser(iotest.ErrReader(end))}.Read(make([]byte, 1))
 		return err
 	}
-	if err := read(fmt.Errorf("fetch: %w", transport.ErrBusy)); !errors.Is(err, raftgroup.ErrBusy) {
+	if err := read(fmt.Errorf("fetch: %w", transport.ErrBusy)); !errors.Is(err, api.ErrBusy) {
 		t.Errorf("busy: %v", err)
 	}
 	if err := read(io.EOF); err != io.EOF {

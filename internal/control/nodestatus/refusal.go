@@ -8,7 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/fault"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Refusal says why a node has refused a request.
@@ -26,7 +26,7 @@ func refuse(err error) error {
 }
 
 // refusals are the errors that blame the request rather than the cluster.
-var refusals = []error{fault.ErrConfig, id.ErrMalformed, raftgroup.ErrInvalidOptions, raftgroup.ErrDeleted, catalog.ErrUnknown, catalog.ErrExists}
+var refusals = []error{fault.ErrConfig, id.ErrMalformed, api.ErrInvalidOptions, api.ErrDeleted, catalog.ErrUnknown, catalog.ErrExists}
 
 // fail answers with an error. The client returns a refusal as a Refusal.
 func fail(w http.ResponseWriter, err error) {

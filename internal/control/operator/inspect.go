@@ -22,6 +22,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -99,7 +100,7 @@ type Member struct {
 }
 
 // members counts an outgoing voter as a voter.
-func members(g raftgroup.GroupStatus) (all []Member) {
+func members(g api.GroupStatus) (all []Member) {
 	for _, m := range clusterstatus.Members(&g) {
 		all = append(all, Member{Replica: uint64(m.Replica), NodeID: m.Node, Voter: m.Voter || m.Outgoing})
 	}
@@ -328,7 +329,7 @@ func (in *inspection) read(g *Group, rec raftgroup.ReplicaRecord, state []byte) 
 	}
 	v := &g.view
 	g.MembersAsOf, g.Changes, g.Deleted, g.Sessions = v.Index, v.Commits, v.Deleted, v.Sessions
-	g.Members = append(g.Members, members(raftgroup.GroupStatus{Voters: v.Voters, Learners: v.Learners})...)
+	g.Members = append(g.Members, members(api.GroupStatus{Voters: v.Voters, Learners: v.Learners})...)
 	for _, r := range v.Rebuilt {
 		r.From.Birth, r.To.Birth = g.key.Incarnation.Birth, g.key.Incarnation.Birth
 		g.Rebuilt = append(g.Rebuilt, Rebuilt{From: r.From.String(), To: r.To.String(), Node: r.Node.String(), At: r.At.UTC(), Reason: r.Reason})

@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -62,7 +63,7 @@ func (p Purger) List(ctx context.Context, _ struct{}) (Kept, error) {
 		}
 	}
 	for st := range p.Host.Statuses() {
-		if st.Role != raftgroup.RolePrepared {
+		if st.Role != api.RolePrepared {
 			groups = append(groups, Group{
 				Structure: st.Group.Structure.String(), Incarnation: st.Group.Incarnation.String(), Replica: uint64(st.Replica),
 				Phase: raftgroup.PhaseStarted, Changes: st.Commits,

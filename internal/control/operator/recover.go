@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/cluster/timeline"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -186,7 +187,7 @@ func unfit(g Group, beside []Group) error {
 
 func (c *Case) findMissing() {
 	first := &c.Survivors[0].Group
-	c.Voters = members(raftgroup.GroupStatus{Voters: first.view.Voters, Outgoing: first.view.Outgoing})
+	c.Voters = members(api.GroupStatus{Voters: first.view.Voters, Outgoing: first.view.Outgoing})
 	for _, m := range c.Voters {
 		if !c.holds(first, id.Replica(m.Replica)) {
 			c.Missing = append(c.Missing, m)

@@ -6,6 +6,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Running is a replica on a running node.
@@ -18,7 +19,7 @@ func (r *Running) survivor() Survivor {
 	return Survivor{NodeID: r.Node.String(), Unfit: r.Unfit, Group: Group{
 		Structure: r.Group.Structure.String(), Catalog: r.Group.Structure == catalog.ID, Incarnation: r.Group.Incarnation.String(),
 		Replica: uint64(r.Replica), Phase: raftgroup.PhaseStarted, Last: r.LastIndex, LastTerm: r.LastTerm,
-		Members: members(raftgroup.GroupStatus{Voters: r.Voters, Outgoing: r.Outgoing}), MembersAsOf: r.Applied, key: r.Group,
+		Members: members(api.GroupStatus{Voters: r.Voters, Outgoing: r.Outgoing}), MembersAsOf: r.Applied, key: r.Group,
 	}}
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/placement"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // homebound is a group whose options allow no copy in a second site. A promotion cannot have taken it over.
@@ -16,10 +16,10 @@ type homebound struct {
 	Group   id.Group
 	Applied uint64
 	Voters  map[id.Replica]id.Node
-	Options raftgroup.Options
+	Options api.Options
 }
 
-func isHomebound(o raftgroup.Options) bool {
+func isHomebound(o api.Options) bool {
 	return o.Voters == 1 || o.DataCenters == 1 || len(o.PinnedDataCenters) == 1
 }
 
@@ -37,7 +37,7 @@ func (s *Service) register(ctx context.Context, h homebound) error {
 		}
 	}
 	err = s.Catalog.Describe(ctx, h.Group, h.Applied, h.Voters, h.Options)
-	if errors.Is(err, raftgroup.ErrDeleted) || errors.Is(err, catalog.ErrUnknown) {
+	if errors.Is(err, api.ErrDeleted) || errors.Is(err, catalog.ErrUnknown) {
 		return nil
 	}
 	return err

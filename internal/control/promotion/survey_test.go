@@ -10,7 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/node/cluster/timeline"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Timelines, in their order.
@@ -136,9 +136,9 @@ func TestNeverCopied(t *testing.T) {
 	}
 	deferred := func(s *scene) {
 		s.record.Members[3] = here
-		s.record.Token = raftgroup.Token{8: 0xba, 0x53, 0x57, 0xad, 0x6b, 0xc2, 0xba, 0xef} // the catalog's seal of this record
+		s.record.Token = api.Token{8: 0xba, 0x53, 0x57, 0xad, 0x6b, 0xc2, 0xba, 0xef} // the catalog's seal of this record
 	}
-	prepared := func(s *scene) { s.record.Members[2], s.Prepared = here, []raftgroup.Token{s.record.Token} }
+	prepared := func(s *scene) { s.record.Members[2], s.Prepared = here, []api.Token{s.record.Token} }
 	for name, c := range map[string]struct {
 		change func(*scene)
 		want   bool

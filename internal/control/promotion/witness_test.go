@@ -6,7 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/transport"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestWhatEndsTheWait(t *testing.T) {
@@ -49,17 +49,17 @@ func TestWhenTheOtherSiteCanHaveTakenOver(t *testing.T) {
 	here, there := map[id.Replica]id.Node{1: self}, map[id.Replica]id.Node{2: far}
 	for name, c := range map[string]struct {
 		there   []id.Node
-		catalog raftgroup.GroupStatus
+		catalog api.GroupStatus
 		want    bool
 	}{
-		"its nodes were removed":       {nil, raftgroup.GroupStatus{Voters: there}, false},
-		"the catalog is only here":     {[]id.Node{far}, raftgroup.GroupStatus{Voters: here}, false},
-		"a voter there":                {[]id.Node{far}, raftgroup.GroupStatus{Voters: there}, true},
-		"a learner there":              {[]id.Node{far}, raftgroup.GroupStatus{Voters: here, Learners: there}, true},
-		"a former voter there":         {[]id.Node{far}, raftgroup.GroupStatus{Voters: here, Outgoing: there}, true},
-		"no copy of the catalog":       {[]id.Node{far}, raftgroup.GroupStatus{}, true},
-		"the copy is replaying":        {[]id.Node{far}, raftgroup.GroupStatus{Voters: here, Applied: 1, Commit: 2}, true},
-		"the copy has stopped running": {[]id.Node{far}, raftgroup.GroupStatus{Voters: here, Failed: true}, true},
+		"its nodes were removed":       {nil, api.GroupStatus{Voters: there}, false},
+		"the catalog is only here":     {[]id.Node{far}, api.GroupStatus{Voters: here}, false},
+		"a voter there":                {[]id.Node{far}, api.GroupStatus{Voters: there}, true},
+		"a learner there":              {[]id.Node{far}, api.GroupStatus{Voters: here, Learners: there}, true},
+		"a former voter there":         {[]id.Node{far}, api.GroupStatus{Voters: here, Outgoing: there}, true},
+		"no copy of the catalog":       {[]id.Node{far}, api.GroupStatus{}, true},
+		"the copy is replaying":        {[]id.Node{far}, api.GroupStatus{Voters: here, Applied: 1, Commit: 2}, true},
+		"the copy has stopped running": {[]id.Node{far}, api.GroupStatus{Voters: here, Failed: true}, true},
 	} {
 		if got := mayBeReplaced(c.there, &c.catalog, func(node id.Node) bool { return node == self }); got != c.want {
 			t.Errorf("%s: %t, want %t", name, got, c.want)

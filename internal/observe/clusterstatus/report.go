@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -65,7 +65,7 @@ type Replica struct {
 }
 
 // Members lists the members of a group in the order of their IDs. Every form of a structure's status begins with it.
-func Members(g *raftgroup.GroupStatus) (all []Member) {
+func Members(g *api.GroupStatus) (all []Member) {
 	nodes := make(map[id.Replica]id.Node)
 	maps.Copy(nodes, g.Voters)
 	maps.Copy(nodes, g.Outgoing)

@@ -23,6 +23,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/security"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -54,13 +55,13 @@ func TestConditionsOfFacts(t *testing.T) {
 		onlyB       = map[id.Node]ProbeResult{a: {Err: broken}, b: {Reached: true}}
 		joining     = map[id.Structure]bool{group.Structure: true}
 		stuck       = map[id.Structure]error{group.Structure: broken}
-		outvoted    = &raftgroup.DivergenceError{Outvoted: []string{self.String()}}
+		outvoted    = &api.DivergenceError{Outvoted: []string{self.String()}}
 		needed      = map[string][]id.Structure{"oslo": {group.Structure}}
 		misdialed   = transport.Conflict{Kind: transport.OtherNode, Err: broken, First: now, Last: now.Add(misdialGrace)}
 	)
 	type (
-		status    = raftgroup.GroupStatus
-		obstacles = raftgroup.SubscriptionObstacles
+		status    = api.GroupStatus
+		obstacles = api.SubscriptionObstacles
 	)
 	replica := func(g status) Facts { return Facts{Self: self, Groups: []*status{&g}} }
 	for name, c := range map[string]struct {
@@ -113,25 +114,25 @@ func TestConditionsOfFacts(t *testing.T) {
 		"lasting misdial": {Facts{TransportConflicts: []transport.Conflict{misdialed}}, "[warning wrong_node]", fault.ErrUnreachable},
 
 		"no catalog":       {Facts{NoCatalog: true}, "[critical no_catalog]", catalog.ErrCatalogUnavailable},
-		"two incarnations": {Facts{Duplicates: map[id.Group]id.Incarnation{group: {Birth: 2}}}, "[critical duplicate_structure]", raftgroup.ErrOtherLife},
-		"unknown pin":      {replica(status{IsLeader: true, Options: raftgroup.Options{PinnedDataCenters: []string{"x"}}}), "[warning unknown_data_center]", catalog.ErrNoNodes},
-		"spare nodes":      {Facts{Groups: []*status{{IsLeader: true, Options: raftgroup.Options{Voters: 3}}}, Voters: make([]placement.Node, 3)}, "[warning growth_blocked]", fault.ErrUnderReplicated},
+		"two incarnations": {Facts{Duplicates: map[id.Group]id.Incarnation{group: {Birth: 2}}}, "[critical duplicate_structure]", api.ErrOtherLife},
+		"unknown pin":      {replica(status{IsLeader: true, Options: api.Options{PinnedDataCenters: []string{"x"}}}), "[warning unknown_data_center]", catalog.ErrNoNodes},
+		"spare nodes":      {Facts{Groups: []*status{{IsLeader: true, Options: api.Options{Voters: 3}}}, Voters: make([]placement.Node, 3)}, "[warning growth_blocked]", fault.ErrUnderReplicated},
 
-		"stopped replica":     {replica(status{Failed: true}), "[critical replica_stopped]", raftgroup.ErrGroupFailed},
+		"stopped replica":     {replica(status{Failed: true}), "[critical replica_stopped]", api.ErrGroupFailed},
 		"stopped by the disk": {replica(status{Failed: true, LastError: wal.ErrFailed}), "[]", nil},
 		"no leader":           {replica(status{QuorumLost: true}), "[critical no_quorum]", fault.ErrNoQuorum},
 		"deleted":             {replica(status{QuorumLost: true, Deleted: true, Divergence: outvoted}), "[]", nil},
-		"unusable snapshot":   {replica(status{Role: raftgroup.RoleAwaitingSnapshot}), "[critical awaiting_snapshot]", fault.ErrNoReplica},
-		"lost snapshot":       {replica(status{SnapshotError: raftgroup.ErrSnapshotLost}), "[critical snapshot_lost]", datadir.ErrUnusable},
+		"unusable snapshot":   {replica(status{Role: api.RoleAwaitingSnapshot}), "[critical awaiting_snapshot]", fault.ErrNoReplica},
+		"lost snapshot":       {replica(status{SnapshotError: api.ErrSnapshotLost}), "[critical snapshot_lost]", datadir.ErrUnusable},
 		"failed fetch":        {replica(status{SnapshotError: broken}), "[warning snapshot_not_fetched]", broken},
-		"outvoted here":       {replica(status{Divergence: outvoted}), "[critical diverged]", raftgroup.ErrDiverged},
-		"outvoted elsewhere":  {Facts{Self: a, Groups: []*status{{Divergence: outvoted}}}, "[warning diverged]", raftgroup.ErrDiverged},
+		"outvoted here":       {replica(status{Divergence: outvoted}), "[critical diverged]", api.ErrDiverged},
+		"outvoted elsewhere":  {Facts{Self: a, Groups: []*status{{Divergence: outvoted}}}, "[warning diverged]", api.ErrDiverged},
 
-		"disputed history":  {Facts{Conflicts: []raftgroup.Conflict{{Err: broken, Disputed: true}}}, "[critical history_conflict]", broken},
-		"decided history":   {Facts{Conflicts: []raftgroup.Conflict{{Err: broken}}}, "[warning history_conflict]", broken},
-		"quarantined twice": {Facts{Quarantined: []raftgroup.Quarantine{{Group: group}, {Group: group}}}, "[warning replica_quarantined]", raftgroup.ErrHistoryConflict},
+		"disputed history":  {Facts{Conflicts: []api.Conflict{{Err: broken, Disputed: true}}}, "[critical history_conflict]", broken},
+		"decided history":   {Facts{Conflicts: []api.Conflict{{Err: broken}}}, "[warning history_conflict]", broken},
+		"quarantined twice": {Facts{Quarantined: []api.Quarantine{{Group: group}, {Group: group}}}, "[warning replica_quarantined]", api.ErrHistoryConflict},
 		"being replaced":    {Facts{Aside: []raftgroup.Aside{{Group: group}}, Joining: joining}, "[critical replica_corrupt]", wal.ErrDamage},
-		"superseded":        {Facts{Superseded: []id.Group{group}, Joining: joining}, "[warning replica_superseded]", raftgroup.ErrRebuilt},
+		"superseded":        {Facts{Superseded: []id.Group{group}, Joining: joining}, "[warning replica_superseded]", api.ErrRebuilt},
 
 		"no replica":       {Facts{Obstacles: obstacles{NoReplica: stuck}}, "[critical no_replica]", fault.ErrNoReplica},
 		"no session":       {Facts{Obstacles: obstacles{NoSession: stuck}}, "[critical no_session]", broken},
@@ -142,7 +143,7 @@ func TestConditionsOfFacts(t *testing.T) {
 		"reloading":        {Facts{Obstacles: obstacles{Reloading: stuck}}, "[critical snapshot_loop]", broken},
 
 		"short read delay": {
-			Facts{Obstacles: obstacles{ShortDelay: map[id.Structure]raftgroup.ShortDelay{{1}: {Enough: time.Second}}}},
+			Facts{Obstacles: obstacles{ShortDelay: map[id.Structure]api.ShortDelay{{1}: {Enough: time.Second}}}},
 			"[warning read_delay_too_short]", fault.ErrReadDelayTooShort,
 		},
 	} {
@@ -162,7 +163,7 @@ func TestConditionsOfFacts(t *testing.T) {
 
 func TestDisputedSnapshotWarnsAgainstARestart(t *testing.T) {
 	for _, disputed := range []bool{false, true} {
-		f := Facts{Groups: []*raftgroup.GroupStatus{{Divergence: &raftgroup.DivergenceError{SnapshotDisputed: disputed}}}}
+		f := Facts{Groups: []*api.GroupStatus{{Divergence: &api.DivergenceError{SnapshotDisputed: disputed}}}}
 		if found := f.divergenceConditions(); len(found) != 1 || strings.Contains(found[0].Remedy, "wrong state") != disputed {
 			t.Errorf("disputed %t: %+v", disputed, found)
 		}

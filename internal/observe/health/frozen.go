@@ -9,7 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -55,7 +55,7 @@ func (r *FrozenReads) Recent(now time.Time, held func(id.Structure) map[id.Node]
 			continue
 		}
 		e := read.ending
-		if !errors.Is(e.Cause, raftgroup.ErrDeleted) || hasLater(held(s), e.Group.Incarnation) {
+		if !errors.Is(e.Cause, api.ErrDeleted) || hasLater(held(s), e.Group.Incarnation) {
 			causes[s] = e.Cause
 		}
 	}

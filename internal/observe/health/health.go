@@ -21,6 +21,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/text/reason"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -82,15 +83,15 @@ type Facts struct {
 	Unlisted   int                         // with NoCatalog, if no holder was ever known: the nodes whose lists of replicas have not arrived
 	Duplicates map[id.Group]id.Incarnation // groups led here, with the catalog's other incarnation
 
-	Groups       []*raftgroup.GroupStatus
+	Groups       []*api.GroupStatus
 	Leaderless   map[id.Structure]string       // why, for the groups that have lost their quorum
 	Stores       map[id.Structure]id.Structure // by shard
-	Conflicts    []raftgroup.Conflict
-	Quarantined  []raftgroup.Quarantine
+	Conflicts    []api.Conflict
+	Quarantined  []api.Quarantine
 	Aside        []raftgroup.Aside
 	Superseded   []id.Group            // except those that are known to hold no lost changes
 	Joining      map[id.Structure]bool // a replica that is quarantined or aside is being replaced
-	Obstacles    raftgroup.SubscriptionObstacles
+	Obstacles    api.SubscriptionObstacles
 	FrozenReads  map[id.Structure]error // why the subscriptions ended that are still read
 	StuckKeepers map[id.Structure]error // why they cannot reopen
 	Holders      map[id.Structure]int   // live ones, for Obstacles.NoReplica

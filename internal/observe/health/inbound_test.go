@@ -12,7 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestUndialedNeedsAPeerThatKeepsAnswering(t *testing.T) {
@@ -53,7 +53,7 @@ func TestAdviceOfAnUnreachableNode(t *testing.T) {
 		"a lost catalog":    {Facts{NoCatalog: true}, "restore a backup", "Hostname"},
 		"missing lists":     {Facts{Nodes: nodes, NoCatalog: true, Unlisted: 1}, self.Address, "restore a backup"},
 		"no catalog":        {Facts{Nodes: nodes, NoCatalog: true, UndialedBy: peer}, "critical address_unreachable", "no live node"},
-		"no quorum":         {Facts{Nodes: nodes, Groups: []*raftgroup.GroupStatus{{QuorumLost: true}}, UndialedBy: peer}, self.Transport, "recover"},
+		"no quorum":         {Facts{Nodes: nodes, Groups: []*api.GroupStatus{{QuorumLost: true}}, UndialedBy: peer}, self.Transport, "recover"},
 		"no consequence":    {Facts{Nodes: nodes, UndialedBy: peer}, "warning address_unreachable", "critical"},
 		"a node that left":  {Facts{Nodes: leaving, NoCatalog: true, UndialedBy: peer}, "no_catalog", condition.AddressUnreachable},
 		"a closed listener": {Facts{Nodes: nodes, ListenerFault: errors.New("mux closed"), UndialedBy: peer}, "mux closed", "Hostname"},
@@ -63,7 +63,7 @@ func TestAdviceOfAnUnreachableNode(t *testing.T) {
 		}, "warning wrong_node", "restore a backup"},
 		"a silent voter": {Facts{
 			Expected: []gossip.Node{{ID: peer, Transport: "10.244.0.12:11983"}},
-			Groups:   []*raftgroup.GroupStatus{{Voters: map[id.Replica]id.Node{1: peer}}},
+			Groups:   []*api.GroupStatus{{Voters: map[id.Replica]id.Node{1: peer}}},
 		}, "advertised address 10.244.0.12:11983", condition.AddressUnreachable},
 	} {
 		c.facts.Self = self.ID

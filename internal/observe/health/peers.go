@@ -15,7 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const connectRemedy = "check the firewall for CopyCatPort, and Hostname, TLS and ClusterKey on both nodes"
@@ -92,12 +92,12 @@ func formerDirectoryRemedy(node string) string {
 }
 
 // downVoters returns one condition for each node with missing voters, however many groups that affects.
-func downVoters(groups iter.Seq[*raftgroup.GroupStatus], alive map[id.Node]bool) (found []Condition) {
+func downVoters(groups iter.Seq[*api.GroupStatus], alive map[id.Node]bool) (found []Condition) {
 	type impact struct{ groups, atRisk int }
 	impacts := make(map[id.Node]impact)
 	var down []id.Node
 	for g := range groups {
-		if g.Deleted || g.Failed || g.Role == raftgroup.RolePrepared {
+		if g.Deleted || g.Failed || g.Role == api.RolePrepared {
 			continue
 		}
 		down = down[:0]

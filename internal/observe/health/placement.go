@@ -14,11 +14,11 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/internal/placement"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func (f *Facts) placementConditions() []Condition {
-	return misplaced(func(yield func(*raftgroup.GroupStatus) bool) {
+	return misplaced(func(yield func(*api.GroupStatus) bool) {
 		for _, g := range f.Groups {
 			if g.Group.Structure == catalog.ID { // its leader keeps it small on purpose
 				g = new(*g)
@@ -32,8 +32,8 @@ func (f *Facts) placementConditions() []Condition {
 }
 
 // misplaced returns at most one condition of each kind, however many groups it affects.
-func misplaced(groups iter.Seq[*raftgroup.GroupStatus], nodes []placement.Node) (found []Condition) {
-	var blocked, unmatched []*raftgroup.GroupStatus
+func misplaced(groups iter.Seq[*api.GroupStatus], nodes []placement.Node) (found []Condition) {
+	var blocked, unmatched []*api.GroupStatus
 	names := peers.DataCenters(nodes)
 	for g := range groups {
 		if !g.IsLeader || g.Deleted {
@@ -69,7 +69,7 @@ func misplaced(groups iter.Seq[*raftgroup.GroupStatus], nodes []placement.Node) 
 }
 
 // couldGrow reports whether there are nodes for more voters. Beyond three voters, waiting for newcomers is no fault.
-func couldGrow(g *raftgroup.GroupStatus, nodes []placement.Node) bool {
+func couldGrow(g *api.GroupStatus, nodes []placement.Node) bool {
 	opt, usable := g.Options.Placement(), 0
 	if len(g.Voters) >= opt.Voters {
 		return false
@@ -83,7 +83,7 @@ func couldGrow(g *raftgroup.GroupStatus, nodes []placement.Node) bool {
 }
 
 // unknownDataCenters returns the names in the options that match none of known.
-func unknownDataCenters(opt raftgroup.Options, known []string) (unknown []string) {
+func unknownDataCenters(opt api.Options, known []string) (unknown []string) {
 	named := opt.PinnedDataCenters
 	if len(named) == 0 && opt.PreferredDataCenter != "" { // with pins, it is one of them
 		named = []string{opt.PreferredDataCenter}
@@ -117,7 +117,7 @@ func (f *Facts) duplicateStructureConditions() (found []Condition) {
 	for g, recorded := range f.Duplicates {
 		found = append(found, Condition{
 			Kind: condition.DuplicateStructure, Severity: condition.Critical, Structure: g.Structure,
-			Cause:  fmt.Errorf("%w: incarnation %s is led here, and the catalog has %s", raftgroup.ErrOtherLife, g.Incarnation, recorded),
+			Cause:  fmt.Errorf("%w: incarnation %s is led here, and the catalog has %s", api.ErrOtherLife, g.Incarnation, recorded),
 			Remedy: "stop writing here and save the data you need, then remove this incarnation's replicas with copycat purge -used",
 		})
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -52,7 +52,7 @@ func (f *Facts) quarantineConditions() []Condition {
 		}
 	}
 	for _, g := range slices.Backward(f.Superseded) {
-		kept(Condition{Kind: condition.ReplicaSuperseded, Structure: g.Structure, Cause: fmt.Errorf("group %s: %w", g, raftgroup.ErrRebuilt)}, false)
+		kept(Condition{Kind: condition.ReplicaSuperseded, Structure: g.Structure, Cause: fmt.Errorf("group %s: %w", g, api.ErrRebuilt)}, false)
 	}
 	return all
 }

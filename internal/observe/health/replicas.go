@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -26,9 +27,9 @@ func (f *Facts) replicaConditions() (found []Condition) {
 		case g.Deleted, g.DiskFull, g.Failed && errors.Is(g.LastError, wal.ErrFailed):
 			continue // about to be removed, or covered by the node's storage condition
 		case g.Failed:
-			c.Kind, c.Cause = condition.ReplicaStopped, cmp.Or(g.LastError, raftgroup.ErrGroupFailed)
+			c.Kind, c.Cause = condition.ReplicaStopped, cmp.Or(g.LastError, api.ErrGroupFailed)
 			c.Remedy = "restart the node; otherwise the group replaces the replica after ReplaceAfter if it has a spare node"
-		case g.Role == raftgroup.RoleAwaitingSnapshot:
+		case g.Role == api.RoleAwaitingSnapshot:
 			c.Kind, c.Cause = condition.AwaitingSnapshot, withLast(fmt.Errorf("%w: its snapshot is unusable", fault.ErrNoReplica), g.LastError)
 			c.Remedy = "start a node that holds another replica; if there is none, restore this node from a backup"
 		case g.QuorumLost:
@@ -41,7 +42,7 @@ func (f *Facts) replicaConditions() (found []Condition) {
 			} else if f.dependsOnOtherSite(g) {
 				c.Remedy = condition.PromoteRemedy
 			}
-		case errors.Is(g.SnapshotError, raftgroup.ErrSnapshotLost):
+		case errors.Is(g.SnapshotError, api.ErrSnapshotLost):
 			c.Kind, c.Cause = condition.SnapshotLost, fmt.Errorf("%w: %w", datadir.ErrUnusable, g.SnapshotError)
 			c.Remedy = "keep the subscribers running, so that one produces a new snapshot; or put the file back, or start a node with another replica"
 		case g.SnapshotError != nil:
@@ -63,7 +64,7 @@ func (f *Facts) replicaConditions() (found []Condition) {
 }
 
 // blockedFromVoters reports whether a majority of a group's voters is running, and connections to one of them fail.
-func (f *Facts) blockedFromVoters(g *raftgroup.GroupStatus) (blocked bool) {
+func (f *Facts) blockedFromVoters(g *api.GroupStatus) (blocked bool) {
 	running := 0
 	for _, node := range g.Voters {
 		if r, probed := f.Probes[node]; node == f.Self || probed && !r.silent() {

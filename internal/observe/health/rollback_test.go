@@ -7,13 +7,14 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestLateRollbackAdvisesAnUpgrade(t *testing.T) {
 	t.Parallel()
-	type status = raftgroup.GroupStatus
+	type status = api.GroupStatus
 	peer, tooNew := id.Node{2}, raftgroup.ErrNewerFormat
-	voters, missing := map[id.Replica]id.Node{1: peer}, map[id.Replica]raftgroup.Missing{1: {}}
+	voters, missing := map[id.Replica]id.Node{1: peer}, map[id.Replica]api.Missing{1: {}}
 	own := func(g status) Facts { return Facts{Groups: []*status{&g}} }
 	beside := func(level uint32, g status) Facts {
 		g.Voters, g.FeatureLevel = voters, 4
@@ -25,8 +26,8 @@ func TestLateRollbackAdvisesAnUpgrade(t *testing.T) {
 	}{
 		"stopped":                     {own(status{Failed: true, LastError: tooNew}), true},
 		"stopped for another reason":  {own(status{Failed: true}), false},
-		"newer snapshot":              {own(status{Role: raftgroup.RoleAwaitingSnapshot, LastError: tooNew}), true},
-		"no replica":                  {Facts{Obstacles: raftgroup.SubscriptionObstacles{NoReplica: map[id.Structure]error{{7}: tooNew}}}, true},
+		"newer snapshot":              {own(status{Role: api.RoleAwaitingSnapshot, LastError: tooNew}), true},
+		"no replica":                  {Facts{Obstacles: api.SubscriptionObstacles{NoReplica: map[id.Structure]error{{7}: tooNew}}}, true},
 		"an older voter is silent":    {beside(3, status{Missing: missing}), true},
 		"a current voter is silent":   {beside(4, status{Missing: missing}), false},
 		"no quorum with older voters": {beside(3, status{QuorumLost: true}), true},

@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -27,7 +28,7 @@ const (
 
 // standbyConditions has at most one condition of each kind, because a partition affects all structures alike.
 func (f *Facts) standbyConditions() (found []Condition) {
-	var behind, missing []*raftgroup.GroupStatus
+	var behind, missing []*api.GroupStatus
 	for _, g := range f.Groups {
 		switch {
 		case f.Pair.Lag(g, f.Now) < maxStandbyLag:
@@ -67,7 +68,7 @@ func (f *Facts) thirdSiteConditions() []Condition {
 	}}
 }
 
-func (f *Facts) hasCopyInBothSites(g *raftgroup.GroupStatus) bool {
+func (f *Facts) hasCopyInBothSites(g *api.GroupStatus) bool {
 	nodes := slices.AppendSeq(slices.Collect(maps.Values(g.Voters)), maps.Values(g.Learners))
 	return slices.ContainsFunc(nodes, f.isInOtherSite)
 }
@@ -77,8 +78,8 @@ func (f *Facts) isInOtherSite(node id.Node) bool {
 }
 
 // describeLagging names the groups with the largest lags.
-func (f *Facts) describeLagging(groups []*raftgroup.GroupStatus) string {
-	slices.SortFunc(groups, func(a, b *raftgroup.GroupStatus) int {
+func (f *Facts) describeLagging(groups []*api.GroupStatus) string {
+	slices.SortFunc(groups, func(a, b *api.GroupStatus) int {
 		return cmp.Or(a.StandbyBehind.Compare(b.StandbyBehind), slices.Compare(a.Group.Structure[:], b.Group.Structure[:]))
 	})
 	var names []string
@@ -108,7 +109,7 @@ func (f *Facts) ownSite() string {
 }
 
 // dependsOnOtherSite reports whether this node is in one of two sites, and its site has no majority of a group's voters.
-func (f *Facts) dependsOnOtherSite(g *raftgroup.GroupStatus) bool {
+func (f *Facts) dependsOnOtherSite(g *api.GroupStatus) bool {
 	own := f.ownSite()
 	there := 0
 	for _, node := range g.Voters {

@@ -7,7 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestPromotionIsAdvisedWhereItApplies(t *testing.T) {
@@ -29,7 +29,7 @@ func TestPromotionIsAdvisedWhereItApplies(t *testing.T) {
 	} {
 		f := Facts{Self: c.self, Pair: c.pair, Peers: c.peers}
 		f.Config.DataCenter = c.dataCenter
-		f.Groups = []*raftgroup.GroupStatus{{QuorumLost: true, Voters: map[id.Replica]id.Node{1: a1, 2: a2, 3: b1}}}
+		f.Groups = []*api.GroupStatus{{QuorumLost: true, Voters: map[id.Replica]id.Node{1: a1, 2: a2, 3: b1}}}
 		f.Obstacles.NoReplica = map[id.Structure]error{{1}: nil}
 		noQuorum := f.replicaConditions()[0].Remedy == condition.PromoteRemedy
 		noReplica := f.subscriptionConditions()[0].Remedy == condition.PromoteRemedy

@@ -7,7 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // storeConditions reports the sharded stores whose groups on this node differ in their options.
@@ -15,7 +15,7 @@ func (f *Facts) storeConditions() (found []Condition) {
 	if len(f.Stores) == 0 {
 		return nil
 	}
-	parts := make(map[id.Structure][]*raftgroup.GroupStatus)
+	parts := make(map[id.Structure][]*api.GroupStatus)
 	for _, store := range f.Stores {
 		parts[store] = nil
 	}
@@ -41,7 +41,7 @@ func (f *Facts) storeConditions() (found []Condition) {
 }
 
 // differingOption compares the options that a caller can set.
-func differingOption(a, b raftgroup.Options) string {
+func differingOption(a, b api.Options) string {
 	switch {
 	case a.Voters != b.Voters:
 		return "number of voters"

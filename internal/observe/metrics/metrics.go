@@ -23,6 +23,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/sys/release"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -64,14 +65,14 @@ func (m *Meters) Write(w io.Writer, s Sources) error {
 type metric struct {
 	name, help string
 	value      float64
-	absent     bool                                 // there is no value now
-	structures func(*raftgroup.GroupStatus) float64 // one series for each subscribed structure
-	labels     []string                             // of series
+	absent     bool                           // there is no value now
+	structures func(*api.GroupStatus) float64 // one series for each subscribed structure
+	labels     []string                       // of series
 	series     []exposition.Series
 	histogram  *exposition.Histogram
 }
 
-func (m metric) family(shown []*raftgroup.GroupStatus) exposition.Family {
+func (m metric) family(shown []*api.GroupStatus) exposition.Family {
 	f := exposition.Family{Name: "copycat_" + m.name, Help: m.help, Kind: exposition.KindGauge, Labels: m.labels, Series: m.series}
 	if strings.HasSuffix(m.name, "_total") {
 		f.Kind = exposition.KindCounter
@@ -110,7 +111,7 @@ func conditionMetrics(conditions []health.Condition) []metric {
 
 // subscribed picks one replica of each structure that has a subscription here: the newest. An older one may
 // have a consumer that still reads.
-func subscribed(oldestFirst iter.Seq[*raftgroup.GroupStatus]) (shown []*raftgroup.GroupStatus) {
+func subscribed(oldestFirst iter.Seq[*api.GroupStatus]) (shown []*api.GroupStatus) {
 	for g := range oldestFirst {
 		if g.Subscriptions > 0 && !g.Deleted {
 			shown = append(shown, g)
@@ -118,7 +119,7 @@ func subscribed(oldestFirst iter.Seq[*raftgroup.GroupStatus]) (shown []*raftgrou
 	}
 	slices.Reverse(shown)
 	seen := map[id.Structure]bool{catalog.ID: true}
-	return slices.DeleteFunc(shown, func(g *raftgroup.GroupStatus) bool {
+	return slices.DeleteFunc(shown, func(g *api.GroupStatus) bool {
 		older := seen[g.Group.Structure]
 		seen[g.Group.Structure] = true
 		return older
@@ -126,7 +127,7 @@ func subscribed(oldestFirst iter.Seq[*raftgroup.GroupStatus]) (shown []*raftgrou
 }
 
 // metrics reads all of a node's counters.
-func (m *Meters) metrics(s Sources, groups iter.Seq[*raftgroup.GroupStatus]) []metric {
+func (m *Meters) metrics(s Sources, groups iter.Seq[*api.GroupStatus]) []metric {
 	var replicas, leaders, leaderless, lost, stopped, awaiting, quiet, lag, standbyLag float64
 	now := time.Now()
 	for g := range groups {
@@ -135,7 +136,7 @@ func (m *Meters) metrics(s Sources, groups iter.Seq[*raftgroup.GroupStatus]) []m
 		leaderless += one(g.LeaderNode == id.Node{})
 		lost += one(g.QuorumLost)
 		stopped += one(g.Failed)
-		awaiting += one(g.Role == raftgroup.RoleAwaitingSnapshot)
+		awaiting += one(g.Role == api.RoleAwaitingSnapshot)
 		quiet += one(g.Quiet)
 		standbyLag = max(standbyLag, s.Pair.Lag(g, now).Seconds())
 		lag += float64(g.Commit - min(g.Applied, g.Commit))
@@ -198,10 +199,10 @@ func (m *Meters) metrics(s Sources, groups iter.Seq[*raftgroup.GroupStatus]) []m
 		{name: "dropped_messages_total", help: "Messages lost at a full queue or a broken connection, which raft sends again.", value: float64(net.MessagesDropped + net.QueueFull)},
 		{name: "refused_connections_total", help: "Connections whose handshake failed: strangers, wrong keys or certificates, other versions.", value: float64(net.Refused)},
 
-		{name: "structure_commits", help: "Changes applied here, of a structure with a subscription. After a start it begins at the snapshot.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Commits) }},
-		{name: "structure_backlog", help: "How many of them the slowest subscriber on this node has yet to apply or receive.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(s.Host.Backlog(g)) }},
-		{name: "structure_snapshot_commits", help: "How many of them the newest snapshot here has: the log grows with the difference.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(g.Snapshot.Commits) }},
-		{name: "structure_has_leader", help: "0: nothing is committed now.", structures: func(g *raftgroup.GroupStatus) float64 { return one(g.LeaderNode != id.Node{}) }},
+		{name: "structure_commits", help: "Changes applied here, of a structure with a subscription. After a start it begins at the snapshot.", structures: func(g *api.GroupStatus) float64 { return float64(g.Commits) }},
+		{name: "structure_backlog", help: "How many of them the slowest subscriber on this node has yet to apply or receive.", structures: func(g *api.GroupStatus) float64 { return float64(s.Host.Backlog(g)) }},
+		{name: "structure_snapshot_commits", help: "How many of them the newest snapshot here has: the log grows with the difference.", structures: func(g *api.GroupStatus) float64 { return float64(g.Snapshot.Commits) }},
+		{name: "structure_has_leader", help: "0: nothing is committed now.", structures: func(g *api.GroupStatus) float64 { return one(g.LeaderNode != id.Node{}) }},
 
 		{name: "commit_duration_seconds", help: "Time until a batch proposed on this node is committed, for its oldest change.", histogram: &m.Commit},
 		{name: "log_fsync_duration_seconds", help: "Time to write and sync one batch of the log.", histogram: &m.Fsync},
@@ -221,7 +222,7 @@ func one(is bool) float64 {
 }
 
 // voterMetrics counts each group at its leader, so that a sum over the nodes counts it once.
-func voterMetrics(groups iter.Seq[*raftgroup.GroupStatus], nodes []gossip.Node) []metric {
+func voterMetrics(groups iter.Seq[*api.GroupStatus], nodes []gossip.Node) []metric {
 	alive := make(map[id.Node]bool, len(nodes))
 	for _, node := range nodes {
 		alive[node.ID] = node.Alive
@@ -244,6 +245,6 @@ func voterMetrics(groups iter.Seq[*raftgroup.GroupStatus], nodes []gossip.Node) 
 		{name: "replicas_voting", help: "Replicas on this node that are voters.", value: voting},
 		{name: "groups", help: "Groups that this node leads, by their number of voters.", labels: []string{"voters"}, series: seriesOf(bySize)},
 		{name: "groups_missing_voters", help: "Groups that this node leads and that have a voter down.", value: degraded},
-		{name: "structure_voters", help: "Voters of a structure with a subscription here.", structures: func(g *raftgroup.GroupStatus) float64 { return float64(len(g.Voters)) }},
+		{name: "structure_voters", help: "Voters of a structure with a subscription here.", structures: func(g *api.GroupStatus) float64 { return float64(len(g.Voters)) }},
 	}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // steadyMeter has sent each node one byte since the last scrape.
@@ -39,10 +39,10 @@ func TestDataCenterLabelsAreBounded(t *testing.T) {
 // TestOneSeriesForEachStructure: Prometheus refuses a page that has one twice.
 func TestOneSeriesForEachStructure(t *testing.T) {
 	t.Parallel()
-	of := func(s byte, commits uint64, deleted bool) *raftgroup.GroupStatus {
-		return &raftgroup.GroupStatus{Group: id.Group{Structure: id.Structure{9, s}}, Subscriptions: 1, Commits: commits, Deleted: deleted}
+	of := func(s byte, commits uint64, deleted bool) *api.GroupStatus {
+		return &api.GroupStatus{Group: id.Group{Structure: id.Structure{9, s}}, Subscriptions: 1, Commits: commits, Deleted: deleted}
 	}
-	if shown := subscribed(slices.Values([]*raftgroup.GroupStatus{of(1, 10, false), of(2, 20, true), of(1, 30, false)})); len(shown) != 1 || shown[0].Commits != 30 {
+	if shown := subscribed(slices.Values([]*api.GroupStatus{of(1, 10, false), of(2, 20, true), of(1, 30, false)})); len(shown) != 1 || shown[0].Commits != 30 {
 		t.Errorf("shown: %+v", shown)
 	}
 }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/testing/golden"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestReportGolden pins the reports. Gob matches fields by name, so a renamed one arrives empty. Its bytes
@@ -31,11 +31,11 @@ func TestReportGolden(t *testing.T) {
 	}
 	var out strings.Builder
 	fmt.Fprintf(&out, "%+v\n", *want)
-	g := golden.Filled[raftgroup.GroupStatus]()
+	g := golden.Filled[api.GroupStatus]()
 	groups := golden.Flags(g)
-	groups["all"], groups["empty"] = g, raftgroup.GroupStatus{}
-	for _, role := range []raftgroup.Role{raftgroup.RolePrepared, raftgroup.RoleAwaitingSnapshot} {
-		groups[string(role)] = raftgroup.GroupStatus{Role: role}
+	groups["all"], groups["empty"] = g, api.GroupStatus{}
+	for _, role := range []api.Role{api.RolePrepared, api.RoleAwaitingSnapshot} {
+		groups[string(role)] = api.GroupStatus{Role: role}
 	}
 	for _, name := range slices.Sorted(maps.Keys(groups)) {
 		fmt.Fprintf(&out, "%s: %+v\n", name, reportedReplica(new(groups[name])))

@@ -14,7 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/sys/release"
 	"github.com/copycat-replication/copycat/internal/text/redact"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // pingTimeout bounds how long a silent peer delays a report.
@@ -52,17 +52,17 @@ func (v *Surveyor) report(ctx context.Context) *clusterstatus.Report {
 
 // withoutProgramText cuts a cause where it starts to quote the program, whose errors and panics may contain its data.
 func withoutProgramText(cause error, nameOf func(ulid string) string) error {
-	if text, cut := redact.Details(cause, raftgroup.ErrProvider, raftgroup.ErrStateMachine); cut {
+	if text, cut := redact.Details(cause, api.ErrProvider, api.ErrStateMachine); cut {
 		return errors.New(names.Annotate(text, nameOf) + " (copycat status DIR on that node shows the program's error)")
 	}
 	return cause
 }
 
-func reportedReplica(g *raftgroup.GroupStatus) clusterstatus.Replica {
+func reportedReplica(g *api.GroupStatus) clusterstatus.Replica {
 	r := clusterstatus.Replica{
 		Group: g.Group, ID: g.Replica, Term: g.Term, Applied: g.Applied, Commits: g.Commits, Bytes: g.Bytes, Waits: g.Waits,
-		Leads: g.IsLeader, Prepared: g.Role == raftgroup.RolePrepared, Quiesced: g.Quiet, Deleted: g.Deleted,
-		Stalled: g.Failed || g.DiskFull || g.Role == raftgroup.RoleAwaitingSnapshot, Members: clusterstatus.Members(g),
+		Leads: g.IsLeader, Prepared: g.Role == api.RolePrepared, Quiesced: g.Quiet, Deleted: g.Deleted,
+		Stalled: g.Failed || g.DiskFull || g.Role == api.RoleAwaitingSnapshot, Members: clusterstatus.Members(g),
 		Level: g.FeatureLevel, HasLevel: len(g.Voters) > 0, VoterDataCenters: g.Options.VoterDataCenters,
 	}
 	if g.Keys != nil {

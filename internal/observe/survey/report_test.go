@@ -11,14 +11,14 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/text/redact"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestReportOfJointConfiguration(t *testing.T) {
 	a, b, c := id.Node{1}, id.Node{2}, id.Node{3}
-	got := reportedReplica(&raftgroup.GroupStatus{
+	got := reportedReplica(&api.GroupStatus{
 		Voters: map[id.Replica]id.Node{1: a, 3: c}, Outgoing: map[id.Replica]id.Node{1: a, 2: b}, Learners: map[id.Replica]id.Node{2: b},
-		Leader: 1, Commit: 10, Match: map[id.Replica]uint64{1: 12, 2: 4, 3: 10}, Missing: map[id.Replica]raftgroup.Missing{2: {}},
+		Leader: 1, Commit: 10, Match: map[id.Replica]uint64{1: 12, 2: 4, 3: 10}, Missing: map[id.Replica]api.Missing{2: {}},
 	}).Members
 	want := []clusterstatus.Member{
 		{Replica: 1, Node: a.String(), Voter: true, Outgoing: true, Leader: true},
@@ -33,14 +33,14 @@ func TestReportOfJointConfiguration(t *testing.T) {
 func TestReportCutsProgramTextFromOtherCauses(t *testing.T) {
 	const hint = " (copycat status DIR on that node shows the program's error)"
 	s, nameOf := id.Structure{15: 1}.String(), func(string) string { return "orders" }
-	failed := fmt.Errorf("structure %s: %w: secret %[1]s: %[3]w: secret", s, raftgroup.ErrStateMachine, raftgroup.ErrProvider)
+	failed := fmt.Errorf("structure %s: %w: secret %[1]s: %[3]w: secret", s, api.ErrStateMachine, api.ErrProvider)
 	short := "structure " + s + ` ("orders"): state machine failed` + hint
 	for want, cause := range map[string]error{
 		short:                                    fmt.Errorf("%w\nsecret stack", failed),
 		fault.ErrNoQuorum.Error() + "; " + short: fmt.Errorf("%w; %w", fault.ErrNoQuorum, failed),
 		"first\n" + short:                        errors.Join(errors.New("first"), fault.Also(failed, fault.ErrNoReplica)),
-		"snapshot provider failed" + hint:        fmt.Errorf("%w: %w", raftgroup.ErrProvider, failed),
-		"state machine failed; no details":       redact.Safe{Err: fmt.Errorf("%w; no details", raftgroup.ErrStateMachine)},
+		"snapshot provider failed" + hint:        fmt.Errorf("%w: %w", api.ErrProvider, failed),
+		"state machine failed; no details":       redact.Safe{Err: fmt.Errorf("%w; no details", api.ErrStateMachine)},
 		"disk state machine failed: is full":     errors.New("disk state machine failed: is full"),
 	} {
 		if got := withoutProgramText(names.AnnotateError(cause, nameOf), nameOf).Error(); got != want {

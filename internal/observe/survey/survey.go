@@ -21,6 +21,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/health"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Surveyor is one node's part in surveys.
@@ -46,7 +47,7 @@ const surveyTimeout = 4 * time.Second
 // Collect gathers the reports of all nodes. It involves no Raft group. life ends when the node shuts down.
 func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
 	if life.Err() != nil {
-		return clusterstatus.Survey{}, raftgroup.ErrClosed
+		return clusterstatus.Survey{}, api.ErrClosed
 	}
 	self := v.Dir.Identity()
 	s := clusterstatus.Survey{ClusterID: self.ClusterID, Self: self.NodeID, At: time.Now(), Catalog: catalog.ID}
@@ -60,7 +61,7 @@ func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
 		}}
 	})
 	if life.Err() != nil { // the calls failed because of this node
-		return clusterstatus.Survey{}, raftgroup.ErrClosed
+		return clusterstatus.Survey{}, api.ErrClosed
 	}
 	if p := v.Pair(); p.Standby != "" {
 		s.Standby = &clusterstatus.Standby{Primary: p.Primary, DataCenter: p.Standby, Obstacle: p.Obstacle}

@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // RestoreStructure creates the structure as in n's cluster from one structure in a backup.
@@ -58,7 +59,7 @@ func (n Node) checkNode(as *id.Structure) error {
 	case n.NonVoting:
 		return fault.Config("a NonVoting node cannot hold the first replica: restore through another node")
 	case n.Leaving():
-		return raftgroup.ErrLeaving
+		return api.ErrLeaving
 	}
 	return nil
 }
@@ -109,7 +110,7 @@ type adoption struct {
 
 // importFrom stores the selected structure and verifies the whole backup. The caller must call finish, also after an error.
 func (a *adoption) importFrom(ctx context.Context, from io.Reader, opt RestoreOptions) (Info, error) {
-	r, err := newReader(ctx, from, opt, &spool{fs: a.node.SpoolFS, dir: a.node.SpoolDir}, func(from io.Reader, p part) (raftgroup.ExportInfo, error) {
+	r, err := newReader(ctx, from, opt, &spool{fs: a.node.SpoolFS, dir: a.node.SpoolDir}, func(from io.Reader, p part) (api.ExportInfo, error) {
 		return a.load(ctx, from, p)
 	})
 	if err != nil {
@@ -136,16 +137,16 @@ func (a *adoption) recordLabels() {
 	}
 }
 
-func (a *adoption) load(ctx context.Context, from io.Reader, p part) (raftgroup.ExportInfo, error) {
+func (a *adoption) load(ctx context.Context, from io.Reader, p part) (api.ExportInfo, error) {
 	if a.replacing && p.store != nil {
-		return raftgroup.ExportInfo{}, errReplaceSharded
+		return api.ExportInfo{}, errReplaceSharded
 	}
 	if a.main != nil || !a.store.IsZero() && (p.store == nil || p.store.ID != a.store) {
-		return raftgroup.ExportInfo{}, fault.Config("the backup has several structures: select exactly one")
+		return api.ExportInfo{}, fault.Config("the backup has several structures: select exactly one")
 	}
 	if p.store != nil && a.store.IsZero() {
 		if err := a.chooseName(ctx, p.store); err != nil {
-			return raftgroup.ExportInfo{}, err
+			return api.ExportInfo{}, err
 		}
 	}
 	if p.store != nil && p.id != p.store.ID {
@@ -155,7 +156,7 @@ func (a *adoption) load(ctx context.Context, from io.Reader, p part) (raftgroup.
 		}
 		shard, err := a.node.Host.Import(ctx, from, p.id)
 		if err != nil {
-			return raftgroup.ExportInfo{}, err
+			return api.ExportInfo{}, err
 		}
 		a.shards = append(a.shards, shard)
 		return shard.Info, nil
@@ -166,11 +167,11 @@ func (a *adoption) load(ctx context.Context, from io.Reader, p part) (raftgroup.
 		// The map starts afresh. In its history a server could find the old name.
 		state := s.Map.Snapshot(a.name, a.name == shardset.Alias(a.as))
 		if from, err = raftgroup.SnapshotExport(s.Info.Options, bytes.NewReader(state), int64(len(state))); err != nil {
-			return raftgroup.ExportInfo{}, err
+			return api.ExportInfo{}, err
 		}
 	}
 	if a.main, err = a.node.Host.Import(ctx, from, a.as); err != nil {
-		return raftgroup.ExportInfo{}, err
+		return api.ExportInfo{}, err
 	}
 	if p.store != nil {
 		return p.store.Info, nil
@@ -228,7 +229,7 @@ func (a *adoption) finish(ctx context.Context, err error) error {
 		}
 		err = errors.Join(err, replica.Discard())
 	}
-	if err == nil || adopted == 0 || errors.Is(err, raftgroup.ErrOutcomeUnknown) {
+	if err == nil || adopted == 0 || errors.Is(err, api.ErrOutcomeUnknown) {
 		return err
 	}
 	return errors.Join(err, awaitUndo(ctx, a.node.Catalog.UndoAdoptions(replicas[:adopted], defaultQuorumTimeout)))

@@ -22,6 +22,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Node has the parts of the running node that a backup or a restore goes through.
@@ -74,14 +75,14 @@ type Info struct {
 type Structure struct {
 	ID id.Structure
 	catalog.Label
-	raftgroup.ExportInfo
+	api.ExportInfo
 }
 
 func newInfo(h backupfile.Header) Info {
 	return Info{ClusterID: h.Cluster.String(), Began: time.Unix(0, h.Began).UTC()}
 }
 
-func (b *Info) add(s id.Structure, l catalog.Label, x raftgroup.ExportInfo) {
+func (b *Info) add(s id.Structure, l catalog.Label, x api.ExportInfo) {
 	b.Structures = append(b.Structures, Structure{ID: s, Label: l, ExportInfo: x})
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/sys/exportsize"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -137,7 +138,7 @@ func (b *copier) copyStore(ctx context.Context, r catalog.Record) error {
 			}
 			lookup, done := context.WithTimeout(ctx, b.opt.QuorumTimeout)
 			r, err = b.node.Catalog.Locate(lookup, shard)
-			if done(); errors.Is(err, raftgroup.ErrDeleted) || errors.Is(err, catalog.ErrUnknown) {
+			if done(); errors.Is(err, api.ErrDeleted) || errors.Is(err, catalog.ErrUnknown) {
 				continue // the final check reports it
 			} else if err != nil {
 				return s.Wrap(err)
@@ -158,7 +159,7 @@ func (b *copier) needs(ctx context.Context, shardMap catalog.Record, s *shardset
 		return s.Map.Encrypted() || index < s.Needed(), nil
 	}
 	now, err := b.node.Groups.Scan(ctx, shardMap, shardset.DepthMap)
-	if errors.Is(err, raftgroup.ErrDeleted) {
+	if errors.Is(err, api.ErrDeleted) {
 		return false, nil
 	} else if err != nil {
 		return false, s.Wrap(err)
@@ -234,7 +235,7 @@ func (b *copier) write(r catalog.Record, x *raftgroup.Export) (*shardset.Group, 
 func (b *copier) stream(ctx context.Context, r catalog.Record) (*shardset.Group, error) {
 	for broken := []id.Node(nil); ; {
 		x, err := b.node.Groups.Export(exportsize.Minimize(ctx), r, broken)
-		if errors.Is(err, fault.ErrNoQuorum) && !errors.Is(err, raftgroup.ErrNotLeader) { // the time may have gone to a skipped snapshot
+		if errors.Is(err, fault.ErrNoQuorum) && !errors.Is(err, api.ErrNotLeader) { // the time may have gone to a skipped snapshot
 			x, err = b.node.Groups.Export(ctx, r, broken)
 		}
 		if err != nil {

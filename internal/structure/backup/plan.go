@@ -13,7 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/structure/backupfile"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // maxLookups is how many selected structures are looked up one by one. Each lookup costs a commit in the
@@ -74,7 +74,7 @@ func (n Node) locate(ctx context.Context, listed []catalog.Record, opt Options) 
 		switch {
 		case err == nil:
 			records = append(records, r)
-		case !all || !errors.Is(err, raftgroup.ErrDeleted) && !errors.Is(err, catalog.ErrUnknown):
+		case !all || !errors.Is(err, api.ErrDeleted) && !errors.Is(err, catalog.ErrUnknown):
 			return nil, err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/structure/backupfile"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // part says what a section is.
@@ -26,7 +27,7 @@ type part struct {
 }
 
 // loader stores a section. It must keep nothing if it fails.
-type loader func(io.Reader, part) (raftgroup.ExportInfo, error)
+type loader func(io.Reader, part) (api.ExportInfo, error)
 
 // reader passes the selected sections of a backup to a loader. A selected store includes its shards, and its
 // map is passed last. Backups of feature level 1 can have shards before their map, which wait in a spool.
@@ -42,7 +43,7 @@ type reader struct {
 
 	groups  []*shardset.Group     // the sections that may be parts of a store
 	shards  map[id.Structure]part // of the named stores so far
-	held    map[id.Structure]func(part) (raftgroup.ExportInfo, error)
+	held    map[id.Structure]func(part) (api.ExportInfo, error)
 	unknown int // selected structures that are, or may turn out to be, stores without a name
 	others  int // sections that are no parts of a store
 }
@@ -68,13 +69,13 @@ func newReader(ctx context.Context, from io.Reader, opt RestoreOptions, held *sp
 		return nil, restoreError(err)
 	}
 	labels := map[id.Structure]catalog.Label{}
-	withKind := func(from io.Reader, p part) (raftgroup.ExportInfo, error) {
+	withKind := func(from io.Reader, p part) (api.ExportInfo, error) {
 		p.kind = labels[p.id].Kind
 		return load(from, p)
 	}
 	return &reader{
 		opt: opt, file: file, spool: held, load: withKind, labels: labels, info: newInfo(file.Header), unknown: len(opt.Structures),
-		shards: map[id.Structure]part{}, held: map[id.Structure]func(part) (raftgroup.ExportInfo, error){},
+		shards: map[id.Structure]part{}, held: map[id.Structure]func(part) (api.ExportInfo, error){},
 	}, nil
 }
 
@@ -128,7 +129,7 @@ func (r *reader) route(p part) error {
 }
 
 func (r *reader) loadNow(p part) error {
-	var loaded raftgroup.ExportInfo
+	var loaded api.ExportInfo
 	g, err := scanning(r.section, p.id, func(from io.Reader) (err error) {
 		loaded, err = r.load(from, p)
 		return err
@@ -143,7 +144,7 @@ func (r *reader) loadNow(p part) error {
 // hold keeps a section until the end if it may be a part of a store. Otherwise it loads a selected one.
 func (r *reader) hold(p part) error {
 	if r.spool == nil {
-		var loaded raftgroup.ExportInfo
+		var loaded api.ExportInfo
 		var refused error
 		g, err := scanning(r.section, p.id, func(from io.Reader) error {
 			loaded, refused = r.load(from, p)
@@ -152,7 +153,7 @@ func (r *reader) hold(p part) error {
 		})
 		if err == nil {
 			r.note(g)
-			r.held[p.id] = func(part) (raftgroup.ExportInfo, error) { return loaded, refused }
+			r.held[p.id] = func(part) (api.ExportInfo, error) { return loaded, refused }
 		}
 		return r.unlessUnreadable(p, err)
 	}
@@ -162,7 +163,7 @@ func (r *reader) hold(p part) error {
 		if _, err = io.Copy(spooled, r.section); err == nil {
 			r.note(g)
 			data := r.spool.since(start)
-			r.held[p.id] = func(p part) (raftgroup.ExportInfo, error) {
+			r.held[p.id] = func(p part) (api.ExportInfo, error) {
 				if spooled.err != nil {
 					return g.Info, spooled.err
 				}

@@ -14,7 +14,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/structure/reservation"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
-	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -24,7 +23,7 @@ var errReplaceSharded = fmt.Errorf("%w: a sharded store cannot be replaced in pl
 //
 // Everything that can fail for a reason that is known in advance precedes the deletion. The deletion names
 // the incarnation that was live when the call began, so it never removes the result of a concurrent call.
-func ReplaceStructure(ctx context.Context, n Node, from io.Reader, s *id.Structure, opt RestoreOptions, ring *raftgroup.Keyring) (Info, error) {
+func ReplaceStructure(ctx context.Context, n Node, from io.Reader, s *id.Structure, opt RestoreOptions, ring *api.Keyring) (Info, error) {
 	if err := n.checkNode(s); err != nil {
 		return Info{}, n.Explain(err)
 	}
@@ -82,7 +81,7 @@ func (a *adoption) swap(ctx context.Context, live catalog.Record) (err error) {
 	case errors.Is(err, catalog.ErrExists):
 		return errOvertaken(err)
 	case err != nil:
-		return fault.Also(fmt.Errorf("%w; the structure may be deleted now: repeat the replacement", err), raftgroup.ErrOutcomeUnknown)
+		return fault.Also(fmt.Errorf("%w; the structure may be deleted now: repeat the replacement", err), api.ErrOutcomeUnknown)
 	}
 	return nil
 }
@@ -110,7 +109,7 @@ func (n Node) findReplaceable(ctx context.Context, s id.Structure) (catalog.Reco
 	defer cancel()
 	record, err := n.Catalog.Locate(ctx, s)
 	switch {
-	case errors.Is(err, raftgroup.ErrDeleted): // perhaps by a call that was interrupted
+	case errors.Is(err, api.ErrDeleted): // perhaps by a call that was interrupted
 		return catalog.Record{}, nil
 	case errors.Is(err, catalog.ErrUnknown):
 		return record, fmt.Errorf("%w in this cluster, so there is nothing to replace", err)
@@ -146,7 +145,7 @@ func (n Node) checkStillReplaceable(ctx context.Context, s id.Structure, live ca
 }
 
 // checkKeys refuses a backup that the caller's keyring cannot decrypt, as after a rotation.
-func checkKeys(needed []api.KeyID, ring *raftgroup.Keyring) error {
+func checkKeys(needed []api.KeyID, ring *api.Keyring) error {
 	if ring == nil {
 		return nil
 	}

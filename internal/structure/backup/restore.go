@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/structure/backupfile"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -31,14 +32,14 @@ type RestoreOptions struct {
 
 // Verify makes the checks of Restore and writes nothing.
 func Verify(ctx context.Context, r io.Reader, opt RestoreOptions) (Info, error) {
-	return read(ctx, r, opt, nil, func(from io.Reader, p part) (raftgroup.ExportInfo, error) { return raftgroup.VerifyExport(from, p.id) })
+	return read(ctx, r, opt, nil, func(from io.Reader, p part) (api.ExportInfo, error) { return raftgroup.VerifyExport(from, p.id) })
 }
 
 // Target is where Restore creates a data directory.
 type Target struct {
 	FS    vfs.FS
 	Cold  wal.ColdStore // nil: the log's default
-	Clock raftgroup.Clock
+	Clock api.Clock
 	Dir   string // absolute, with slashes
 }
 
@@ -55,7 +56,7 @@ func Restore(ctx context.Context, r io.Reader, to Target, opt RestoreOptions) (i
 	}
 	err = seedStores(to, self, func(seed *catalog.Seed) (err error) {
 		held := &spool{fs: to.FS, dir: path.Join(to.Dir, "snapshots")} // which the next restore empties after a crash
-		info, err = read(ctx, r, opt, held, func(from io.Reader, p part) (raftgroup.ExportInfo, error) { return seed.Import(from, p.id) })
+		info, err = read(ctx, r, opt, held, func(from io.Reader, p part) (api.ExportInfo, error) { return seed.Import(from, p.id) })
 		for _, s := range info.Structures {
 			seed.Label(s.ID, s.Label)
 		}

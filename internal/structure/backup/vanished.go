@@ -9,7 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // undoPause is the pause between two looks at a structure that an undo has deleted.
@@ -41,7 +41,7 @@ func (n Node) locateAfterUndo(ctx context.Context, s id.Structure) (catalog.Reco
 // failed returns err, unless it says that the structure was deleted. It then copies the incarnation that has taken the
 // name. If there is none, it records the deletion, unless the caller has selected the structure.
 func (b *copier) failed(ctx context.Context, r catalog.Record, err error) error {
-	if !errors.Is(err, raftgroup.ErrDeleted) {
+	if !errors.Is(err, api.ErrDeleted) {
 		return err
 	}
 	switch next, lookupErr := b.successor(ctx, r); {
@@ -67,14 +67,14 @@ func (b *copier) successor(ctx context.Context, r catalog.Record) (catalog.Recor
 	for {
 		next, err := b.node.locateAfterUndo(ctx, r.Structure)
 		switch {
-		case errors.Is(err, raftgroup.ErrDeleted), errors.Is(err, catalog.ErrUnknown):
+		case errors.Is(err, api.ErrDeleted), errors.Is(err, catalog.ErrUnknown):
 			return catalog.Record{}, nil
 		case err != nil || !next.Label.Parent.IsZero():
 			return catalog.Record{}, err
 		}
 		g, err := b.node.Groups.Scan(ctx, next, shardset.DepthKind)
 		switch {
-		case errors.Is(err, raftgroup.ErrDeleted): // again
+		case errors.Is(err, api.ErrDeleted): // again
 		case err != nil || g.Kind == shardset.KindMap || g.Kind == shardset.KindShard:
 			return catalog.Record{}, err
 		default:

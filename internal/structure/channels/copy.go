@@ -14,6 +14,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -33,7 +34,7 @@ var (
 
 // Copy is the state machine that stands for the program's copy. It is safe for concurrent use.
 type Copy struct {
-	provider raftgroup.Provider
+	provider api.Provider
 	commits  chan []byte
 	reached  chan struct{} // capacity 1: confirmed has reached awaited
 
@@ -55,7 +56,7 @@ type Copy struct {
 }
 
 // NewCopy returns a Copy that has delivered nothing. provider may be nil.
-func NewCopy(provider raftgroup.Provider) *Copy {
+func NewCopy(provider api.Provider) *Copy {
 	c := &Copy{provider: provider, commits: make(chan []byte, commitBuffer), reached: make(chan struct{}, 1)}
 	c.running, c.stop = context.WithCancel(context.Background())
 	c.unused, c.use = context.WithCancel(context.Background())
@@ -63,14 +64,14 @@ func NewCopy(provider raftgroup.Provider) *Copy {
 }
 
 // Machine returns the state machine to subscribe with.
-func (c *Copy) Machine() raftgroup.StateMachine {
+func (c *Copy) Machine() api.StateMachine {
 	if c.provider == nil {
 		return noCopy{}
 	}
 	return c
 }
 
-// Apply implements raftgroup.StateMachine.
+// Apply implements api.StateMachine.
 func (c *Copy) Apply(_ uint64, changes [][]byte) []any {
 	for batch := range slices.Chunk(changes, commitBuffer) {
 		c.awaitConfirmed(c.send(func() { c.sendChangesLocked(batch) }))
@@ -108,7 +109,7 @@ func (c *Copy) sendChangesLocked(changes [][]byte) {
 	}
 }
 
-// Restore implements raftgroup.StateMachine. The nil follows only when the whole snapshot is read and verified.
+// Restore implements api.StateMachine. The nil follows only when the whole snapshot is read and verified.
 func (c *Copy) Restore(from io.Reader) error {
 	snapshot, err := c.readSnapshot(from)
 	if err != nil {
@@ -205,21 +206,21 @@ func (c *Copy) Snapshot() ([]byte, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.snapshotDue || c.receivedLocked() < c.sent {
-		return nil, raftgroup.ErrNoSnapshotDue
+		return nil, api.ErrNoSnapshotDue
 	}
 	snapshot := c.snapshot
 	c.snapshot, c.snapshotDue = nil, false
 	return snapshot, nil
 }
 
-// Capture implements raftgroup.StateMachine.
+// Capture implements api.StateMachine.
 func (c *Copy) Capture() (func(io.Writer) error, error) {
 	if c.running.Err() != nil {
 		return nil, errIncomplete
 	}
 	snapshot, err := c.provide()
 	if err != nil {
-		return nil, providerError{fmt.Errorf("%w: %w", raftgroup.ErrProvider, err)}
+		return nil, providerError{fmt.Errorf("%w: %w", api.ErrProvider, err)}
 	}
 	checksum := crc32.ChecksumIEEE(snapshot)
 	return func(w io.Writer) error { return writeUnchanged(w, snapshot, checksum) }, nil
@@ -238,7 +239,7 @@ func writeUnchanged(w io.Writer, snapshot []byte, checksum uint32) error {
 		}
 	}
 	if written != checksum {
-		return providerError{fmt.Errorf("%w: its bytes changed while they were written: return a copy", raftgroup.ErrProvider)}
+		return providerError{fmt.Errorf("%w: its bytes changed while they were written: return a copy", api.ErrProvider)}
 	}
 	return nil
 }
@@ -317,10 +318,10 @@ func (noCopy) ActsForAnotherProcess() {}
 // BorrowsChanges saves the engine a copy of each change.
 func (noCopy) BorrowsChanges() {}
 
-// Apply implements raftgroup.StateMachine.
+// Apply implements api.StateMachine.
 func (noCopy) Apply(uint64, [][]byte) []any { return nil }
 
-// Restore implements raftgroup.StateMachine.
+// Restore implements api.StateMachine.
 func (noCopy) Restore(io.Reader) error { return nil }
 
 // Capture is called only for the base of a new structure, which is then empty.

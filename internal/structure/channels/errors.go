@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -101,7 +102,7 @@ func (q *errorQueue) pop() {
 }
 
 func sizeOf(err error) int64 {
-	if failed, ok := errors.AsType[*raftgroup.ProposalError](err); ok {
+	if failed, ok := errors.AsType[*api.ProposalError](err); ok {
 		return errorOverhead + int64(len(failed.Proposal))
 	}
 	return errorOverhead

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Config connects a Handle with its node.
@@ -36,7 +37,7 @@ func (hs *Handles) Start(cfg Config, c *Copy, sub *raftgroup.Subscription) (*Han
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	if hs.closed {
-		return nil, raftgroup.ErrClosed
+		return nil, api.ErrClosed
 	}
 	errs := newErrorQueue(cfg.Window)
 	h := &Handle{Copy: c, cfg: cfg, sub: sub, errs: errs, pump: newPump(sub, errs.refused), closed: make(chan struct{})}
@@ -59,7 +60,7 @@ func (hs *Handles) noteBlocked(h *Handle, unread error) {
 }
 
 // AddObstacles adds the handles whose own queue of errors blocks their propose channel. The engine cannot see those.
-func (hs *Handles) AddObstacles(o *raftgroup.SubscriptionObstacles) {
+func (hs *Handles) AddObstacles(o *api.SubscriptionObstacles) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	for h, unread := range hs.blocked {
@@ -117,18 +118,18 @@ func (h *Handle) translate(err error) error {
 	case errors.Is(err, errIncomplete):
 		return nil // an effect of the end, which has its own cause
 	case errors.Is(err, errNotLoaded):
-		return h.named(fmt.Errorf("%w: %w", raftgroup.ErrSlowConsumer, errNotLoaded))
-	case !errors.Is(err, raftgroup.ErrSlowConsumer):
+		return h.named(fmt.Errorf("%w: %w", api.ErrSlowConsumer, errNotLoaded))
+	case !errors.Is(err, api.ErrSlowConsumer):
 		return err
 	case h.providing.Load():
-		return h.named(raftgroup.ErrProviderSlow)
+		return h.named(api.ErrProviderSlow)
 	}
 	p := h.Progress()
 	if p.Confirmed == p.Sent {
 		return err // the program has caught up since, or the disk is slow
 	}
 	slow := fmt.Errorf("%w: receive from Commits, and call Applied once for each receive (%d unread, %d received and not confirmed)",
-		raftgroup.ErrSlowConsumer, p.Sent-p.Received, p.Received-p.Confirmed)
+		api.ErrSlowConsumer, p.Sent-p.Received, p.Received-p.Confirmed)
 	if errors.Is(err, fault.ErrCallerWaits) {
 		slow = fmt.Errorf("%w; %w", slow, fault.ErrCallerWaits)
 	}
@@ -181,11 +182,11 @@ func (h *Handle) Propose(ctx context.Context, change []byte) error {
 	h.pump.flush(ctx) // if ctx ends, the subscription refuses the change
 	_, err := h.sub.ProposeAndWait(ctx, bytes.Clone(change))
 	// Without a cause, the error means that the change came inside a snapshot, and Restore has returned.
-	if err != nil && err != raftgroup.ErrNoResult { //nolint:errorlint // see above
+	if err != nil && err != api.ErrNoResult { //nolint:errorlint // see above
 		return err
 	}
 	if err := h.CheckComplete(); err != nil {
-		return fmt.Errorf("%w: %w", raftgroup.ErrNoResult, err)
+		return fmt.Errorf("%w: %w", api.ErrNoResult, err)
 	}
 	return nil
 }
@@ -196,7 +197,7 @@ func (h *Handle) CheckComplete() error {
 	if !h.incomplete.Load() {
 		return nil
 	}
-	cause := raftgroup.ErrClosed
+	cause := api.ErrClosed
 	if e := ending.Of(h.sub); e != nil {
 		cause = e.Cause
 	}

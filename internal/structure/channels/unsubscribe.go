@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -39,7 +39,7 @@ func (h *Handle) ExplainEnd(cause error) error {
 		return cause
 	}
 	return fmt.Errorf("%w: %w: the loop made no progress for %s after Unsubscribe and was abandoned, so the copy may lack committed changes",
-		cause, raftgroup.ErrSlowConsumer, stallLimit)
+		cause, api.ErrSlowConsumer, stallLimit)
 }
 
 // unsubscribeCalls abandons a subscription whose loop stalls while no call of Unsubscribe waits for it.

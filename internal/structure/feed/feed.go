@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // The causes of a GapError.
@@ -18,7 +19,7 @@ var (
 
 // GapError is converted to copycat.GapError.
 type GapError struct {
-	Resume raftgroup.Position
+	Resume api.Position
 	Err    error
 }
 
@@ -27,12 +28,12 @@ func (e *GapError) Error() string { return e.Err.Error() }
 
 // record is an event, or marks a jump to its position.
 type record[E any] struct {
-	at    raftgroup.Position
+	at    api.Position
 	jump  bool
 	event E
 }
 
-// Ring holds the events. It implements raftgroup.Progress and api.CallObserver, and is safe for concurrent use.
+// Ring holds the events. It implements api.Progress and api.CallObserver, and is safe for concurrent use.
 //
 // Each event has a position of its own. The last event of a call has the call's, so the ring holds the latest
 // event back until another one follows or the call returns.
@@ -40,15 +41,15 @@ type Ring[E any] struct {
 	capacity uint64
 
 	mu       sync.Mutex
-	records  []record[E]        // number n is at n % capacity
-	count    uint64             // records so far
-	newest   raftgroup.Position // of the last record
-	evicted  raftgroup.Position // of the last record that was overwritten
-	replayed raftgroup.Position // events up to here are repeats, after an older snapshot was restored
-	own      raftgroup.Position // any of the subscription's history; zero until one is known
-	calling  bool               // the state machine is running
-	held     record[E]          // has the position of its call
-	ordinal  uint32             // of the held event in its call; 0: none is held
+	records  []record[E]  // number n is at n % capacity
+	count    uint64       // records so far
+	newest   api.Position // of the last record
+	evicted  api.Position // of the last record that was overwritten
+	replayed api.Position // events up to here are repeats, after an older snapshot was restored
+	own      api.Position // any of the subscription's history; zero until one is known
+	calling  bool         // the state machine is running
+	held     record[E]    // has the position of its call
+	ordinal  uint32       // of the held event in its call; 0: none is held
 	ended    error
 	changed  chan struct{} // closed at the next record or the end; nil: nobody waits
 }
@@ -57,7 +58,7 @@ type Ring[E any] struct {
 func New[E any](capacity int) *Ring[E] { return &Ring[E]{capacity: uint64(max(capacity, 1))} }
 
 // Publish adds an event.
-func (r *Ring[E]) Publish(at raftgroup.Position, event E) {
+func (r *Ring[E]) Publish(at api.Position, event E) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.replayed.IsZero() && at.Compare(r.replayed) <= 0 {
@@ -87,7 +88,7 @@ func (r *Ring[E]) releaseLocked(last bool) {
 }
 
 // Calling implements api.CallObserver.
-func (r *Ring[E]) Calling(reached raftgroup.Position) {
+func (r *Ring[E]) Calling(reached api.Position) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.calling = true; r.own.IsZero() && !reached.IsZero() {
@@ -104,8 +105,8 @@ func (r *Ring[E]) Returned() {
 	r.releaseLocked(true)
 }
 
-// Skipped implements raftgroup.Progress.
-func (r *Ring[E]) Skipped(through raftgroup.Position) {
+// Skipped implements api.Progress.
+func (r *Ring[E]) Skipped(through api.Position) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if through.Compare(r.newest) <= 0 {
@@ -115,7 +116,7 @@ func (r *Ring[E]) Skipped(through raftgroup.Position) {
 	r.addLocked(record[E]{at: through, jump: true})
 }
 
-// Ended implements raftgroup.Progress.
+// Ended implements api.Progress.
 func (r *Ring[E]) Ended(cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -148,15 +149,15 @@ type Cursor[E any] struct {
 	ring *Ring[E]
 
 	// Guarded by the ring's mu.
-	after raftgroup.Position // records up to here are not wanted
+	after api.Position // records up to here are not wanted
 	next  uint64
 }
 
 // After returns a cursor for the events after a position.
-func (r *Ring[E]) After(p raftgroup.Position) *Cursor[E] { return &Cursor[E]{ring: r, after: p} }
+func (r *Ring[E]) After(p api.Position) *Cursor[E] { return &Cursor[E]{ring: r, after: p} }
 
 // Next returns the next event or *GapError. Only if there is none does it wait, or look at ctx.
-func (c *Cursor[E]) Next(ctx context.Context) (raftgroup.Position, E, error) {
+func (c *Cursor[E]) Next(ctx context.Context) (api.Position, E, error) {
 	for {
 		rec, wait, err := c.poll()
 		if wait == nil {

@@ -19,7 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/fault/quorum"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -71,7 +71,7 @@ type followNodeKey struct{}
 
 func (k *Keeper[H]) followNode() {
 	if k.cfg.Node.Err() != nil {
-		k.stop(raftgroup.ErrClosed)
+		k.stop(api.ErrClosed)
 	}
 }
 
@@ -117,7 +117,7 @@ func (k *Keeper[H]) openFirst(ctx context.Context) (*opened[H], error) {
 			return nil, err
 		}
 		o, err := k.attempt(false)
-		rebuilt := IsReplacement(err) && !errors.Is(err, raftgroup.ErrDeleted)
+		rebuilt := IsReplacement(err) && !errors.Is(err, api.ErrDeleted)
 		if !rebuilt || !k.sleep(pause) {
 			return o, err
 		}
@@ -279,7 +279,7 @@ func (k *Keeper[H]) discard(o *opened[H]) {
 
 // release closes the last opening.
 func (k *Keeper[H]) release(ctx context.Context, o *opened[H]) error {
-	o.end(raftgroup.ErrClosed)
+	o.end(api.ErrClosed)
 	closeErr := closeHandle(ctx, o.handle)
 	if err := o.unsubscribe(ctx); closeErr == nil {
 		return err
@@ -329,7 +329,7 @@ func (k *Keeper[H]) Close(ctx context.Context) error {
 		k.closing = ctx
 	}
 	k.mu.Unlock()
-	k.stop(raftgroup.ErrClosed)
+	k.stop(api.ErrClosed)
 	select {
 	case <-k.done:
 		return k.closeErr

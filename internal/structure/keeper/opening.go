@@ -11,12 +11,13 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/internal/structure/channels"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // IsReplacement reports whether a subscription has ended because its history is no longer the structure's.
 // A new subscription can then succeed, at the latest when a deleted structure exists again.
 func IsReplacement(cause error) bool {
-	return errors.Is(cause, raftgroup.ErrRebuilt) || errors.Is(cause, raftgroup.ErrDeleted) || errors.Is(cause, raftgroup.ErrHistoryConflict)
+	return errors.Is(cause, api.ErrRebuilt) || errors.Is(cause, api.ErrDeleted) || errors.Is(cause, api.ErrHistoryConflict)
 }
 
 // ReadyMade is the state machine of a ready-made structure. It checks Err at every read. It also unsubscribes
@@ -46,8 +47,8 @@ type Opening struct {
 type member struct {
 	structure id.Structure
 	sub       *raftgroup.Subscription
-	machine   raftgroup.StateMachine // nil for channels without a handle
-	failure   error                  // ended it while open ran; guarded by the Opening's mu
+	machine   api.StateMachine // nil for channels without a handle
+	failure   error            // ended it while open ran; guarded by the Opening's mu
 }
 
 // MustExist reports whether a subscription must not create its structure now. An empty structure in place of
@@ -62,7 +63,7 @@ func (o *Opening) MustExist() bool {
 }
 
 // Record adds a subscription, unless open has returned. o may be nil.
-func (o *Opening) Record(structure id.Structure, sub *raftgroup.Subscription, machine raftgroup.StateMachine) {
+func (o *Opening) Record(structure id.Structure, sub *raftgroup.Subscription, machine api.StateMachine) {
 	m := &member{structure: structure, sub: sub, machine: machine}
 	if o != nil && o.add(m) {
 		ending.Watch(sub, func(e ending.Ending) { o.noteEnding(m, m.explain(e.Cause)) })
@@ -80,7 +81,7 @@ func (o *Opening) add(m *member) bool {
 }
 
 func (m *member) explain(cause error) error {
-	if machine, ok := m.machine.(ReadyMade); ok && errors.Is(cause, raftgroup.ErrClosed) {
+	if machine, ok := m.machine.(ReadyMade); ok && errors.Is(cause, api.ErrClosed) {
 		if own := machine.Err(); own != nil {
 			return own
 		}
@@ -97,7 +98,7 @@ func (o *Opening) noteEnding(m *member, cause error) {
 	switch {
 	case IsReplacement(cause):
 		o.end(cause)
-	case errors.Is(cause, raftgroup.ErrClosed):
+	case errors.Is(cause, api.ErrClosed):
 		if o.returned && o.running == 0 {
 			o.end(cause)
 		}
@@ -122,7 +123,7 @@ func (o *Opening) seal() (subscribed bool) {
 		later[m.structure] = true
 	}
 	if o.running == 0 {
-		o.end(raftgroup.ErrClosed)
+		o.end(api.ErrClosed)
 	}
 	return len(o.members) > 0
 }

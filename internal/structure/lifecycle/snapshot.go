@@ -8,10 +8,11 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // CreateFromSnapshot implements copycat.CreateFromSnapshot.
-func (l *Service) CreateFromSnapshot(ctx context.Context, s *id.Structure, snapshot io.Reader, size int64, change raftgroup.OptionsChange, ring *raftgroup.Keyring) error {
+func (l *Service) CreateFromSnapshot(ctx context.Context, s *id.Structure, snapshot io.Reader, size int64, change api.OptionsChange, ring *api.Keyring) error {
 	if snapshot == nil || size < 0 {
 		return fault.Config("a snapshot needs a reader and a size that is not negative")
 	}

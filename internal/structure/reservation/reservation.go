@@ -18,7 +18,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -59,7 +59,7 @@ func (t *Table) Serve(encoded []byte) error {
 	defer t.mu.Unlock()
 	t.expireLocked()
 	if len(t.held) >= maxHeld {
-		return fmt.Errorf("reserve a name: %w", raftgroup.ErrBusy)
+		return fmt.Errorf("reserve a name: %w", api.ErrBusy)
 	}
 	if t.held == nil {
 		t.held = make(map[id.Structure]hold)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // storeOf returns nil unless a record is that of a shard map. A structure that no replica can read counts
@@ -59,7 +59,7 @@ func (c Cluster) forShards(ctx context.Context, s *Store, f func(context.Context
 func (c Cluster) Delete(ctx context.Context, structure id.Structure, name string) error {
 	r, err := c.Catalog.Locate(ctx, structure)
 	switch {
-	case errors.Is(err, raftgroup.ErrDeleted):
+	case errors.Is(err, api.ErrDeleted):
 		return nil
 	case err != nil:
 		return err
@@ -109,7 +109,7 @@ func (c Cluster) DeleteAll(ctx context.Context, records []catalog.Record) error 
 func (c Cluster) AlterShards(ctx context.Context, hint id.Group, name string, alter func(context.Context, id.Structure) error) error {
 	if hint.Incarnation.Birth != 0 {
 		g, err := c.WithPatience(LookupTimeout).Scan(ctx, catalog.Record{Structure: hint.Structure, Incarnation: hint.Incarnation}, DepthKind)
-		if err == nil && g.Kind != KindMap || errors.Is(err, raftgroup.ErrUpgradeRequired) {
+		if err == nil && g.Kind != KindMap || errors.Is(err, api.ErrUpgradeRequired) {
 			return nil
 		}
 	}

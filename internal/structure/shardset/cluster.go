@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -91,8 +92,8 @@ func (c Cluster) retryExport(ctx context.Context, r catalog.Record, avoid []id.N
 		done()
 		switch {
 		case lookupErr == nil && now.Ends(r.Incarnation.Birth):
-			return nil, raftgroup.ErrDeleted
-		case errors.Is(err, raftgroup.ErrUpgradeRequired) && !errors.Is(err, raftgroup.ErrNotLeader), giveUp(err):
+			return nil, api.ErrDeleted
+		case errors.Is(err, api.ErrUpgradeRequired) && !errors.Is(err, api.ErrNotLeader), giveUp(err):
 			return nil, err
 		case lookupErr == nil && now.Incarnation.Birth == r.Incarnation.Birth:
 			r = now
@@ -111,10 +112,10 @@ func (c Cluster) Scan(ctx context.Context, r catalog.Record, depth Depth) (*Grou
 	var broken []id.Node
 	for failures := 0; ; {
 		x, err := c.export(ctx, r, broken, func(err error) bool {
-			if !errors.Is(err, raftgroup.ErrNotLeader) && !errors.Is(err, raftgroup.ErrBusy) && c.patience == 0 {
+			if !errors.Is(err, api.ErrNotLeader) && !errors.Is(err, api.ErrBusy) && c.patience == 0 {
 				failures++
 			}
-			return failures >= maxFailedScans || c.patience == 0 && errors.Is(err, raftgroup.ErrUpgradeRequired)
+			return failures >= maxFailedScans || c.patience == 0 && errors.Is(err, api.ErrUpgradeRequired)
 		})
 		if err != nil {
 			return nil, fmt.Errorf("structure %s: %w", r.Structure, err)
@@ -135,7 +136,7 @@ func (c Cluster) Scan(ctx context.Context, r catalog.Record, depth Depth) (*Grou
 func (c Cluster) Survey(ctx context.Context, records []catalog.Record, depth Depth) ([]*Group, error) {
 	groups := make([]*Group, len(records))
 	err := each(ctx, records, func(ctx context.Context, i int) (err error) {
-		if groups[i], err = c.Scan(ctx, records[i], depth); errors.Is(err, raftgroup.ErrDeleted) || errors.Is(err, raftgroup.ErrUpgradeRequired) {
+		if groups[i], err = c.Scan(ctx, records[i], depth); errors.Is(err, api.ErrDeleted) || errors.Is(err, api.ErrUpgradeRequired) {
 			return nil
 		}
 		return err
@@ -168,7 +169,7 @@ func (c Cluster) Shards(ctx context.Context, s *Store, all []catalog.Record, nam
 	stores := Resolve(groups, names)
 	i := slices.IndexFunc(stores, func(found *Store) bool { return found.ID == s.ID })
 	if i < 0 {
-		return nil, s.Wrap(raftgroup.ErrDeleted)
+		return nil, s.Wrap(api.ErrDeleted)
 	}
 	var ids []id.Structure
 	for _, g := range stores[i].Shards {
@@ -189,14 +190,14 @@ func Among(all []catalog.Record, ids []id.Structure) []catalog.Record {
 }
 
 // Options returns a structure's current options, which the catalog learns late.
-func (c Cluster) Options(ctx context.Context, s id.Structure) (raftgroup.Options, error) {
+func (c Cluster) Options(ctx context.Context, s id.Structure) (api.Options, error) {
 	r, err := c.Catalog.Locate(ctx, s)
 	if err != nil {
-		return raftgroup.Options{}, err
+		return api.Options{}, err
 	}
 	x, err := c.Export(ctx, r, nil)
 	if err != nil {
-		return raftgroup.Options{}, err
+		return api.Options{}, err
 	}
 	return x.Info.Options, x.Close()
 }

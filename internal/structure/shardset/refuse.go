@@ -10,7 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // RefuseShard returns an error if a structure is a shard, unless its store is certainly gone. name is the
@@ -31,7 +31,7 @@ func (c Cluster) RefuseShard(ctx context.Context, structure id.Structure, name s
 	switch g, err := c.Scan(ctx, found[0], DepthMap); {
 	case err != nil && ctx.Err() != nil:
 		return errors.Join(ctx.Err(), err)
-	case errors.Is(err, raftgroup.ErrDeleted), errors.Is(err, raftgroup.ErrUpgradeRequired):
+	case errors.Is(err, api.ErrDeleted), errors.Is(err, api.ErrUpgradeRequired):
 		return nil
 	case err == nil && g.Kind == KindShard:
 	case name == "", err == nil && g.Kind != KindEmpty: // only its name shows that an empty or unreadable group is a shard

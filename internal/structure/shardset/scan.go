@@ -30,7 +30,7 @@ const (
 type Group struct {
 	ID    id.Structure
 	Birth uint64 // in the catalog; zero in a backup
-	Info  raftgroup.ExportInfo
+	Info  api.ExportInfo
 	Kind  Kind
 	Map   Map
 	shard shard

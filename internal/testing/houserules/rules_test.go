@@ -105,7 +105,7 @@ func TestNoPanicExitOrPrint(t *testing.T) {
 	}
 }
 
-// TestClocksGiveNoTimeOfDay: of a raftgroup.Clock only differences count. A number made of its time is
+// TestClocksGiveNoTimeOfDay: of a api.Clock only differences count. A number made of its time is
 // the time of day, which may jump, and whatever waits by such numbers jumps with it.
 func TestClocksGiveNoTimeOfDay(t *testing.T) {
 	t.Parallel()

@@ -11,7 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestLoneNodeRefusesALostLog(t *testing.T) {
@@ -64,13 +64,13 @@ func TestNonVotingNodesAndCreationWithOne(t *testing.T) {
 		third.Shutdown()
 		waitStatus(t, first, "one node down", func(s copycat.Status) bool { return alive(s) == 3 })
 		silent := []id.Node{nodeOf(t, first).Self().Node}
-		if picked := nodeOf(t, first).Peers().Picker(t.Context(), copycat.ID{1}, raftgroup.Options{Voters: 3})(silent); len(picked) > 0 {
+		if picked := nodeOf(t, first).Peers().Picker(t.Context(), copycat.ID{1}, api.Options{Voters: 3})(silent); len(picked) > 0 {
 			t.Errorf("three voters were asked for, and it would start on %v", picked)
 		}
-		if picked := nodeOf(t, first).Peers().Picker(t.Context(), copycat.ID{1}, raftgroup.Options{})(silent); len(picked) > 0 {
+		if picked := nodeOf(t, first).Peers().Picker(t.Context(), copycat.ID{1}, api.Options{})(silent); len(picked) > 0 {
 			t.Errorf("a structure with default options would start on %v", picked)
 		}
-		if picked := nodeOf(t, first).Peers().Picker(t.Context(), copycat.ID{1}, raftgroup.Options{Voters: 1})(silent); len(picked) == 0 {
+		if picked := nodeOf(t, first).Peers().Picker(t.Context(), copycat.ID{1}, api.Options{Voters: 1})(silent); len(picked) == 0 {
 			t.Error("a structure with one voter would not be created")
 		}
 	})

@@ -17,7 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/internal/observe/health"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -64,7 +64,7 @@ func TestLoneNodeRefusesEmptiedSnapshots(t *testing.T) {
 	cc = start(t, cfg)
 	waitStatus(t, cc, "the report", hasKind(copycat.ConditionAwaitingSnapshot))
 	cc.Shutdown()
-	_ = refused(t, cfg, raftgroup.ErrSnapshotLost)
+	_ = refused(t, cfg, api.ErrSnapshotLost)
 	noErrors(t, os.RemoveAll(dir), os.Rename(dir+".away", dir))
 	newList(t, start(t, cfg), sampleID).WaitFor(120)
 }
@@ -96,7 +96,7 @@ func TestForeignSnapshotsAreRefusedAndKept(t *testing.T) {
 		t.Errorf("the owner is not named: %v", err)
 	}
 	noErrors(t, os.Remove(filepath.Join(dir, stores.OwnerFile))) // as the first release wrote the directory
-	_ = refused(t, cfg, raftgroup.ErrForeignSnapshots)
+	_ = refused(t, cfg, api.ErrForeignSnapshots)
 	noErrors(t, os.Rename(dir, otherDir))
 	newList(t, start(t, otherCfg), copycat.ID{7}.String()).WaitFor(120)
 }
@@ -193,7 +193,7 @@ func TestUnmarkedSnapshotsAreKeptWhenNoneIsMissing(t *testing.T) {
 	works(t, cfg).Shutdown()
 	dir := filepath.Join(cfg.CopyCatDataDir, "snapshots")
 	noErrors(t, os.RemoveAll(dir), os.Rename(otherDir, dir), os.Remove(filepath.Join(dir, stores.OwnerFile)))
-	_ = refused(t, cfg, raftgroup.ErrForeignSnapshots)
+	_ = refused(t, cfg, api.ErrForeignSnapshots)
 
 	// Under a number that no replica has, the files could also be this node's own leftovers.
 	files, err := filepath.Glob(filepath.Join(dir, "*", "*.snap"))

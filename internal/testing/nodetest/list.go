@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // SameLists fails the test unless all lists are equal.
@@ -82,7 +82,7 @@ func (l *List) serve(commits <-chan []byte, errs <-chan error, consume func() ([
 				commits = nil
 			case p == nil:
 				data, err := consume()
-				if errors.Is(err, raftgroup.ErrClosed) {
+				if errors.Is(err, api.ErrClosed) {
 					continue // shut down before the load
 				}
 				if err != nil {

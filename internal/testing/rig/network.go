@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // errUnreachable is what a call over a cut link gives.
@@ -18,7 +18,7 @@ var errUnreachable = errors.New("unreachable")
 
 // Handler is what a node answers the network with.
 type Handler interface {
-	HandleMessage(from id.Node, m raftgroup.Message)
+	HandleMessage(from id.Node, m api.Message)
 	HandleCall(ctx context.Context, from id.Node, method uint16, request []byte) ([]byte, error)
 	HandleStream(ctx context.Context, from id.Node, request []byte, w io.Writer) error
 }
@@ -126,7 +126,7 @@ func (n *Network) route(from, to id.Node) (Handler, time.Duration, bool) {
 
 // deliver hands a message to its node. As in the transport, a link has one reader, so a handler that blocks
 // holds up the messages behind it.
-func (n *Network) deliver(from, to id.Node, m raftgroup.Message) {
+func (n *Network) deliver(from, to id.Node, m api.Message) {
 	link := [2]id.Node{from, to}
 	n.mu.Lock()
 	if n.readers[link] == nil {
@@ -148,7 +148,7 @@ type endpoint struct {
 	self id.Node
 }
 
-func (e endpoint) Send(to id.Node, m raftgroup.Message) error {
+func (e endpoint) Send(to id.Node, m api.Message) error {
 	_, wait, ok := e.net.route(e.self, to)
 	if !ok {
 		return fmt.Errorf("node %s: %w", to, errUnreachable)

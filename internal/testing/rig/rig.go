@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -37,7 +38,7 @@ type Cluster struct {
 	Wrap func(*Node) Handler
 
 	mu      sync.Mutex
-	hosted  map[id.Node][]raftgroup.Hosted
+	hosted  map[id.Node][]api.Hosted
 	live    map[id.Node]*Node
 	leaving map[id.Node]bool
 	side    map[id.Node]int // of a partition
@@ -54,14 +55,14 @@ type Node struct {
 	Log         *wal.Log
 	Snapshots   *snapshot.Store
 	Host        *raftgroup.Host
-	Endpoint    raftgroup.Network
+	Endpoint    api.Network
 	up          bool
 }
 
 // New makes n nodes, in as many data centers, and starts none. Those that run at the end of the
 // test are stopped.
 func New(t testing.TB, n int, seed uint64) *Cluster {
-	c := &Cluster{T: t, Seed: seed, Net: newNetwork(seed), hosted: make(map[id.Node][]raftgroup.Hosted), live: make(map[id.Node]*Node), leaving: make(map[id.Node]bool)}
+	c := &Cluster{T: t, Seed: seed, Net: newNetwork(seed), hosted: make(map[id.Node][]api.Hosted), live: make(map[id.Node]*Node), leaving: make(map[id.Node]bool)}
 	for i := range n {
 		c.Add(fmt.Sprintf("dc%d", i+1))
 	}
@@ -224,8 +225,8 @@ func (c *Cluster) Wait(limit time.Duration, what string, cond func() bool) {
 }
 
 // Genesis gives a new group the first n nodes as voters.
-func (c *Cluster) Genesis(s id.Structure, n int, opt raftgroup.Options) raftgroup.Genesis {
-	g := raftgroup.Genesis{Group: id.Group{Structure: s}, Members: make(map[id.Replica]id.Node), Options: opt}
+func (c *Cluster) Genesis(s id.Structure, n int, opt api.Options) api.Genesis {
+	g := api.Genesis{Group: id.Group{Structure: s}, Members: make(map[id.Replica]id.Node), Options: opt}
 	for i := range n {
 		g.Members[id.Replica(i+1)] = c.Nodes[i].ID
 	}
@@ -235,7 +236,7 @@ func (c *Cluster) Genesis(s id.Structure, n int, opt raftgroup.Options) raftgrou
 
 // Born makes a group on the first n nodes, without a catalog, and names its structure. If no
 // node runs, all are started.
-func (c *Cluster) Born(s id.Structure, n int, opt raftgroup.Options) id.Structure {
+func (c *Cluster) Born(s id.Structure, n int, opt api.Options) id.Structure {
 	c.T.Helper()
 	if !slices.ContainsFunc(c.Nodes, (*Node).Up) {
 		c.StartAll()
@@ -274,13 +275,13 @@ type directory struct {
 	n *Node
 }
 
-func (d directory) Nodes() []raftgroup.Node {
+func (d directory) Nodes() []api.Node {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
-	var out []raftgroup.Node
+	var out []api.Node
 	for _, n := range d.c.Nodes {
 		if d.c.live[n.ID] == n && d.c.side[n.ID] == d.c.side[d.n.ID] {
-			out = append(out, raftgroup.Node{ID: n.ID, Incarnation: n.Incarnation, DataCenter: n.DataCenter, Capacity: 1, Leaving: d.c.leaving[n.ID]})
+			out = append(out, api.Node{ID: n.ID, Incarnation: n.Incarnation, DataCenter: n.DataCenter, Capacity: 1, Leaving: d.c.leaving[n.ID]})
 		}
 	}
 	return out
@@ -292,7 +293,7 @@ func (d directory) Holders(s id.Structure) []id.Node {
 	var leaders, voters, learners []id.Node
 	for _, n := range d.c.Nodes {
 		hosted := d.c.hosted[n.ID]
-		switch i := slices.IndexFunc(hosted, func(h raftgroup.Hosted) bool { return h.Group.Structure == s }); {
+		switch i := slices.IndexFunc(hosted, func(h api.Hosted) bool { return h.Group.Structure == s }); {
 		case i < 0 || d.c.live[n.ID] != n || d.c.side[n.ID] != d.c.side[d.n.ID]:
 		case hosted[i].Leader:
 			leaders = append(leaders, n.ID)
@@ -342,7 +343,7 @@ func (d directory) Rebuilt() map[id.Structure]id.Incarnation {
 	return newest
 }
 
-func (d directory) Publish(replicas []raftgroup.Hosted) {
+func (d directory) Publish(replicas []api.Hosted) {
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
 	d.c.hosted[d.n.ID] = replicas

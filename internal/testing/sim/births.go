@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // joinTimeout is how long a program waits for a birth before it is told that
@@ -220,11 +221,11 @@ func (n *node) obtain(st *structure) error {
 }
 
 // birthOf says how a structure is to be born.
-func (n *node) birthOf(st *structure) (raftgroup.Options, catalog.Picker) {
+func (n *node) birthOf(st *structure) (api.Options, catalog.Picker) {
 	if n.s.town != nil {
 		return st.options, func(without []id.Node) []id.Node { return n.s.town.place(n, st, without) }
 	}
-	return raftgroup.Options{Voters: 3, SnapshotEntries: n.s.snapshotEntries()}, n.pick
+	return api.Options{Voters: 3, SnapshotEntries: n.s.snapshotEntries()}, n.pick
 }
 
 // pick is a placement on which no two nodes agree.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/structure/feed"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const copyKeys = 4
@@ -23,13 +24,13 @@ type copyState struct {
 // copyRecord is one transaction of a durable copy.
 type copyRecord struct {
 	state copyState
-	at    raftgroup.Position
+	at    api.Position
 }
 
 // appliedChange is a change as the first copy to reach it applied it.
 type appliedChange struct {
 	copyRecord
-	event raftgroup.Position
+	event api.Position
 	value uint64
 	when  time.Time
 }
@@ -50,7 +51,7 @@ func (c *stateCopy) Apply(uint64, [][]byte) []any {
 	return nil
 }
 
-func (c *stateCopy) ApplyCommit(commit raftgroup.Commit, changes [][]byte) []any {
+func (c *stateCopy) ApplyCommit(commit api.Commit, changes [][]byte) []any {
 	w := c.w
 	if commit.First != c.state.Changes+1 {
 		w.failf("node %d got change %d after %d", c.n.number, commit.First, c.state.Changes)
@@ -74,7 +75,7 @@ func (c *stateCopy) ApplyCommit(commit raftgroup.Commit, changes [][]byte) []any
 	return nil
 }
 
-func (c *stateCopy) OnSession(raftgroup.Commit, raftgroup.SessionChange) { c.state.Sessions++ }
+func (c *stateCopy) OnSession(api.Commit, api.SessionChange) { c.state.Sessions++ }
 
 func (c *stateCopy) StateDigest() []byte {
 	digest, err := binary.Append(binary.BigEndian.AppendUint64(nil, c.taint), binary.BigEndian, c.state)
@@ -109,16 +110,16 @@ func (c *stateCopy) Restore(from io.Reader) error {
 // durableCopy writes each call to a database that outlives the process.
 type durableCopy struct {
 	*stateCopy
-	resumed raftgroup.Position // until it is saved again or restored
-	behind  raftgroup.Position // where it stood when a restore began
+	resumed api.Position // until it is saved again or restored
+	behind  api.Position // where it stood when a restore began
 }
 
-func (d *durableCopy) store(at raftgroup.Position) {
+func (d *durableCopy) store(at api.Position) {
 	d.w.databases[d.n] = append(d.w.databases[d.n], copyRecord{d.state, at})
 }
 
 // AppliedPosition opens the database, which has lost some of its newest transactions.
-func (d *durableCopy) AppliedPosition() (raftgroup.Position, error) {
+func (d *durableCopy) AppliedPosition() (api.Position, error) {
 	db := d.w.databases[d.n]
 	db = db[:max(len(db)-d.w.s.rng.IntN(3), 0)]
 	if d.w.databases[d.n] = db; len(db) > 0 {
@@ -127,7 +128,7 @@ func (d *durableCopy) AppliedPosition() (raftgroup.Position, error) {
 	return d.resumed, nil
 }
 
-func (d *durableCopy) ApplyCommit(c raftgroup.Commit, changes [][]byte) []any {
+func (d *durableCopy) ApplyCommit(c api.Commit, changes [][]byte) []any {
 	if !d.resumed.IsZero() {
 		d.w.seen["changes after a resume"]++
 	}
@@ -135,16 +136,16 @@ func (d *durableCopy) ApplyCommit(c raftgroup.Commit, changes [][]byte) []any {
 	return d.stateCopy.ApplyCommit(c, changes)
 }
 
-func (d *durableCopy) OnSession(c raftgroup.Commit, change raftgroup.SessionChange) {
+func (d *durableCopy) OnSession(c api.Commit, change api.SessionChange) {
 	d.stateCopy.OnSession(c, change)
 	d.store(c.Position)
 }
 
-func (d *durableCopy) SavePosition(at raftgroup.Position) error {
+func (d *durableCopy) SavePosition(at api.Position) error {
 	if at.Compare(d.behind) <= 0 {
 		d.w.failf("node %d was restored to %s, although it had %s", d.n.number, at, d.behind)
 	}
-	d.resumed, d.behind = raftgroup.Position{}, raftgroup.Position{}
+	d.resumed, d.behind = api.Position{}, api.Position{}
 	d.store(at)
 	return nil
 }
@@ -157,7 +158,7 @@ func (d *durableCopy) Capture() (func(io.Writer) error, error) {
 }
 
 func (d *durableCopy) Restore(from io.Reader) error {
-	d.resumed, d.behind = raftgroup.Position{}, d.resumed
-	defer d.store(raftgroup.Position{})
+	d.resumed, d.behind = api.Position{}, d.resumed
+	defer d.store(api.Position{})
 	return d.stateCopy.Restore(from)
 }

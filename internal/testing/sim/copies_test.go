@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/history"
 	"github.com/copycat-replication/copycat/internal/testing/history/register"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestCopies runs state machines with events, durable resume, read levels and digests under random faults.
@@ -75,7 +76,7 @@ func runCopies(plan Plan, seen map[string]int) error {
 		return err
 	}
 	w := &copiesWorkload{s: s, structure: id.Structure{15: 99}, seen: seen, programs: map[*node]*copyProgram{}, databases: map[*node][]copyRecord{}}
-	g := raftgroup.Genesis{Group: id.Group{Structure: w.structure}, Members: map[id.Replica]id.Node{}, Options: raftgroup.Options{SnapshotEntries: 60}}
+	g := api.Genesis{Group: id.Group{Structure: w.structure}, Members: map[id.Replica]id.Node{}, Options: api.Options{SnapshotEntries: 60}}
 	if plan.Seed%3 == 2 {
 		g.Options.ReadDelay = 100 * time.Millisecond
 	}
@@ -120,7 +121,7 @@ func (w *copiesWorkload) tend() {
 
 func (w *copiesWorkload) start(n *node) {
 	c := &stateCopy{w: w, n: n, events: feed.New[uint64](8)}
-	cfg := raftgroup.SubscriptionConfig{Structure: w.structure, Machine: c, Progress: c.events, Join: true}
+	cfg := api.SubscriptionConfig{Structure: w.structure, Machine: c, Progress: c.events, Join: true}
 	if n.number%3 != 0 {
 		cfg.Machine = &durableCopy{stateCopy: c}
 	}
@@ -128,7 +129,7 @@ func (w *copiesWorkload) start(n *node) {
 	if w.s.must(err); err != nil {
 		return
 	}
-	p := &copyProgram{stateCopy: c, life: n.life, m: m, listener: c.events.After(raftgroup.Position{})}
+	p := &copyProgram{stateCopy: c, life: n.life, m: m, listener: c.events.After(api.Position{})}
 	if old := w.programs[n]; old != nil && old.heard > 0 {
 		p.heard, p.listener = old.heard, c.events.After(w.applied[old.heard-1].event)
 	}
@@ -173,7 +174,7 @@ func (p *copyProgram) loop(f func(*raftgroup.Subscription)) {
 func (p *copyProgram) poll() {
 	_, _, p.ended = p.m.Poll()
 	for err, ok := p.m.NextError(); ok; err, ok = p.m.NextError() {
-		e, diverged := errors.AsType[*raftgroup.DivergenceError](err)
+		e, diverged := errors.AsType[*api.DivergenceError](err)
 		outvoted := diverged && e.Own && !slices.Contains(e.Tied, p.n.id.String())
 		switch {
 		case errors.Is(err, raftgroup.ErrForeignPosition), diverged && p.w.taints == 0, outvoted && p.taint == 0:
@@ -314,7 +315,7 @@ func (w *copiesWorkload) finish() {
 			p.m.Leave()
 		}
 	}
-	status := func(p *copyProgram) raftgroup.GroupStatus { st, _ := p.n.host.GroupStatus(w.structure); return st }
+	status := func(p *copyProgram) api.GroupStatus { st, _ := p.n.host.GroupStatus(w.structure); return st }
 	snapshots := func(n int) bool {
 		want := w.seen["adopted snapshots"] + n
 		return w.await("get further snapshots", func(*copyProgram) bool { return w.seen["adopted snapshots"] >= want })

@@ -7,7 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // A structure that is born may also be deleted, while its programs write, and
@@ -60,7 +60,7 @@ func (n *node) endAndBegin(st *structure) error {
 		case err == nil && st.stage == deleting:
 			st.stage = deleted
 			return n.endAndBegin(st)
-		case err != nil && ctx.Err() == nil && !errors.Is(err, catalog.ErrCatalogUnavailable) && !errors.Is(err, raftgroup.ErrClosed):
+		case err != nil && ctx.Err() == nil && !errors.Is(err, catalog.ErrCatalogUnavailable) && !errors.Is(err, api.ErrClosed):
 			return err
 		}
 	case deleted:

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/timed"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestReadAfterDeletionFails has a leader with a slow disk answer a ReadIndex request with the index of a
@@ -19,7 +19,7 @@ func TestReadAfterDeletionFails(t *testing.T) {
 	runLeases(t, *firstSeed, time.Minute, func(w *leaseWorld) {
 		i := slices.IndexFunc(w.nodes, func(n *node) bool { st, _ := n.host.GroupStatus(w.structure); return st.IsLeader })
 		leader, follower := w.nodes[i], w.nodes[(i+1)%3]
-		reader, err := follower.host.SubscribeManually(raftgroup.SubscriptionConfig{Structure: w.structure, Machine: &timed.Machine{}})
+		reader, err := follower.host.SubscribeManually(api.SubscriptionConfig{Structure: w.structure, Machine: &timed.Machine{}})
 		if w.must(err); err != nil {
 			return
 		}
@@ -33,7 +33,7 @@ func TestReadAfterDeletionFails(t *testing.T) {
 		tasks{follower}.Go(func() { err = reader.Subscription().ReadBarrier(context.Background()) })
 		w.pass(tick)
 		reader.Poll()
-		if w.pass(tick); !errors.Is(err, raftgroup.ErrDeleted) {
+		if w.pass(tick); !errors.Is(err, api.ErrDeleted) {
 			w.broken("the read returned %v", err)
 		}
 	})

@@ -5,15 +5,15 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // gossipModel is one of the simulator's two models of gossip.
 type gossipModel interface {
-	Nodes() []raftgroup.Node
-	Publish([]raftgroup.Hosted)
+	Nodes() []api.Node
+	Publish([]api.Hosted)
 	// advertised returns the replicas of another node as far as this one knows them, and nil if it counts as dead.
-	advertised(*node) []raftgroup.Hosted
+	advertised(*node) []api.Hosted
 }
 
 // fullDirectory adds the optional methods that a real node's directory has, so that the simulator takes the same paths.
@@ -22,7 +22,7 @@ type fullDirectory struct {
 	n *node
 }
 
-var _ ability.Directory[raftgroup.Hosted] = fullDirectory{}
+var _ ability.Directory[api.Hosted] = fullDirectory{}
 
 // Silent implements ability.Prober.
 func (d fullDirectory) Silent(peer id.Node) bool {
@@ -75,15 +75,15 @@ func (d fullDirectory) VotingDataCenters() (names []string) {
 func (fullDirectory) SkipsReplaceAfter(id.Node, []id.Node) bool { return false }
 
 // PublishChanges implements ability.ChangePublisher.
-func (d fullDirectory) PublishChanges(hosted []raftgroup.Hosted, gone []id.Group) {
-	unchanged := slices.DeleteFunc(slices.Clone(d.n.hosted), func(old raftgroup.Hosted) bool {
-		return slices.Contains(gone, old.Group) || slices.ContainsFunc(hosted, func(h raftgroup.Hosted) bool { return h.Group == old.Group })
+func (d fullDirectory) PublishChanges(hosted []api.Hosted, gone []id.Group) {
+	unchanged := slices.DeleteFunc(slices.Clone(d.n.hosted), func(old api.Hosted) bool {
+		return slices.Contains(gone, old.Group) || slices.ContainsFunc(hosted, func(h api.Hosted) bool { return h.Group == old.Group })
 	})
 	d.Publish(append(unchanged, hosted...))
 }
 
-// Publish implements raftgroup.Directory. The order of the list has no effect on a run.
-func (d fullDirectory) Publish(hosted []raftgroup.Hosted) {
+// Publish implements api.Directory. The order of the list has no effect on a run.
+func (d fullDirectory) Publish(hosted []api.Hosted) {
 	d.n.hosted = hosted
 	d.gossipModel.Publish(hosted)
 }
@@ -122,10 +122,10 @@ func (d fullDirectory) Rebuilt() map[id.Structure]id.Incarnation {
 // Timeline implements ability.Timelines. The simulator promotes no site.
 func (fullDirectory) Timeline() (number uint32, settled bool) { return 0, true }
 
-// Holders implements raftgroup.Directory.
+// Holders implements api.Directory.
 func (d fullDirectory) Holders(s id.Structure) (holders []id.Node) {
 	for _, o := range d.n.s.nodes {
-		if slices.ContainsFunc(d.advertised(o), func(h raftgroup.Hosted) bool { return h.Group.Structure == s }) {
+		if slices.ContainsFunc(d.advertised(o), func(h api.Hosted) bool { return h.Group.Structure == s }) {
 			holders = append(holders, o.id)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/vfs"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // A bit that flips takes away data that was durable, which no other fault here
@@ -61,7 +61,7 @@ func (s *Sim) spares(g id.Group, victim *node) bool {
 }
 
 // newest is what the replica says of a group that has applied most of its log.
-func (s *Sim) newest(g id.Group) (newest raftgroup.GroupStatus) {
+func (s *Sim) newest(g id.Group) (newest api.GroupStatus) {
 	for _, n := range s.nodes {
 		if !n.up {
 			continue

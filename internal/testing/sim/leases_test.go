@@ -12,7 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/timed"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // leaseWorld has three voters that observe sessions, and a fourth node that owns them. The owner's clock
@@ -24,7 +24,7 @@ type leaseWorld struct {
 	ttl       time.Duration
 	clients   map[*node]*timedClient
 	sessions  []sessionOwner
-	ended     map[raftgroup.SessionID]bool
+	ended     map[api.SessionID]bool
 }
 
 func runLeases(t *testing.T, seed uint64, ttl time.Duration, test func(*leaseWorld)) {
@@ -37,10 +37,10 @@ func runLeases(t *testing.T, seed uint64, ttl time.Duration, test func(*leaseWor
 	s.quiet = true
 	w := &leaseWorld{
 		Sim: s, structure: id.Structure{15: 200}, owner: s.nodes[3], ttl: ttl,
-		clients: make(map[*node]*timedClient), ended: make(map[raftgroup.SessionID]bool),
+		clients: make(map[*node]*timedClient), ended: make(map[api.SessionID]bool),
 	}
-	g := raftgroup.Genesis{
-		Group: id.Group{Structure: w.structure}, Token: raftgroup.Token(w.structure), Options: raftgroup.Options{Voters: 3},
+	g := api.Genesis{
+		Group: id.Group{Structure: w.structure}, Token: api.Token(w.structure), Options: api.Options{Voters: 3},
 		Members: map[id.Replica]id.Node{1: s.nodes[0].id, 2: s.nodes[1].id, 3: s.nodes[2].id},
 	}
 	for _, n := range s.nodes {
@@ -84,7 +84,7 @@ func (w *leaseWorld) poll() {
 
 func (w *leaseWorld) subscribe(n *node) {
 	c := &timedClient{n: n, life: n.life, machine: &timed.Machine{Observe: w.observe}}
-	cfg := raftgroup.SubscriptionConfig{Structure: w.structure, Machine: c.machine, Join: true}
+	cfg := api.SubscriptionConfig{Structure: w.structure, Machine: c.machine, Join: true}
 	if n == w.owner {
 		cfg.SessionTTL = w.ttl
 	}
@@ -110,7 +110,7 @@ func (w *leaseWorld) subscribe(n *node) {
 
 func (w *leaseWorld) observe(call timed.Call) {
 	i := slices.IndexFunc(w.sessions, func(o sessionOwner) bool { return o.session.ID() == call.Session })
-	if i < 0 || call.Change <= raftgroup.SessionOpened || w.ended[call.Session] {
+	if i < 0 || call.Change <= api.SessionOpened || w.ended[call.Session] {
 		return
 	}
 	if w.ended[call.Session] = true; w.sessions[i].client.runs() && !w.owner.paused && !closed(w.sessions[i].done) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 var errUnreachable = errors.New("unreachable")
@@ -65,7 +65,7 @@ func (n *network) calm() {
 // endpoint is a node's view of the network.
 type endpoint struct{ from *node }
 
-func (e endpoint) Send(to id.Node, m raftgroup.Message) error {
+func (e endpoint) Send(to id.Node, m api.Message) error {
 	s := e.from.s
 	s.watch.message(e.from, m)
 	target := s.byID[to]
@@ -73,7 +73,7 @@ func (e endpoint) Send(to id.Node, m raftgroup.Message) error {
 		return errUnreachable
 	}
 	if part, full := s.net.refused[e.from.number]; full && !m.Urgent && s.chance(part) {
-		return raftgroup.ErrBusy
+		return api.ErrBusy
 	}
 	copies := 1
 	if s.chance(s.net.double) {
@@ -225,24 +225,24 @@ func (failing) Read([]byte) (int, error) { return 0, errUnreachable }
 // holds what.
 type directory struct{ n *node }
 
-func (d directory) Nodes() []raftgroup.Node {
-	var out []raftgroup.Node
+func (d directory) Nodes() []api.Node {
+	var out []api.Node
 	for _, n := range d.n.s.nodes {
 		if n.up {
-			out = append(out, raftgroup.Node{ID: n.id, Incarnation: n.life, DataCenter: n.dc, Capacity: 1})
+			out = append(out, api.Node{ID: n.id, Incarnation: n.life, DataCenter: n.dc, Capacity: 1})
 		}
 	}
 	return out
 }
 
-func (directory) advertised(o *node) []raftgroup.Hosted {
+func (directory) advertised(o *node) []api.Hosted {
 	if !o.up {
 		return nil
 	}
 	return o.published
 }
 
-func (d directory) Publish(hosted []raftgroup.Hosted) {
+func (d directory) Publish(hosted []api.Hosted) {
 	n, life := d.n, d.n.life
 	n.lists++
 	list := n.lists

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -49,11 +50,11 @@ type node struct {
 	subs      []*subscriber
 	asking    map[int]bool // structures that are being asked for
 	calls     []served
-	hosted    []raftgroup.Hosted // what it has last told gossip
-	published []raftgroup.Hosted // what gossip knows of its replicas
-	lists     int                // lists of replicas that were given to gossip
-	listed    int                // the one that has arrived last
-	clock     time.Duration      // how far its clock is off
+	hosted    []api.Hosted  // what it has last told gossip
+	published []api.Hosted  // what gossip knows of its replicas
+	lists     int           // lists of replicas that were given to gossip
+	listed    int           // the one that has arrived last
+	clock     time.Duration // how far its clock is off
 	diskDelay time.Duration
 	after     *memfs.FS // the disk as the crash amid an operation leaves it
 
@@ -312,7 +313,7 @@ func (n *node) hearRefusal(other *node) {
 }
 
 // prepare makes the node's first replica of a group, while nothing else happens.
-func (n *node) prepare(g raftgroup.Genesis) error {
+func (n *node) prepare(g api.Genesis) error {
 	return n.s.wait(n, "the first replica was not made", func() error {
 		if err := n.host.Prepare(g); err != nil {
 			return err
@@ -330,7 +331,7 @@ func (n *node) disk() vfs.FS {
 }
 
 // directory is gossip as the node sees it.
-func (n *node) directory() raftgroup.Directory {
+func (n *node) directory() api.Directory {
 	if n.s.town != nil {
 		return fullDirectory{gossip{n}, n}
 	}

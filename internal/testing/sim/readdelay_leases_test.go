@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/timed"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
-func readDelayChange(delay time.Duration) raftgroup.OptionsChange {
-	return raftgroup.OptionsChange{Options: raftgroup.Options{ReadDelay: delay}, Fields: []raftgroup.Option{raftgroup.OptionReadDelay}}
+func readDelayChange(delay time.Duration) api.OptionsChange {
+	return api.OptionsChange{Options: api.Options{ReadDelay: delay}, Fields: []api.Option{api.OptionReadDelay}}
 }
 
 // TestLeaseWithReadDelay checks that a short outage and a slow disk end no session, although the owner then

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // delayProgram is one subscription, whose state is the number of changes. As a state machine it also reads
@@ -36,9 +37,9 @@ func (p *delayProgram) runs() bool {
 func (w *delayWorkload) startProgram(n *node, channels bool) {
 	p := &delayProgram{w: w, n: n, life: n.life, channels: channels}
 	w.programs = append(w.programs, p)
-	cfg := raftgroup.SubscriptionConfig{Structure: w.structure.id, Machine: p}
+	cfg := api.SubscriptionConfig{Structure: w.structure.id, Machine: p}
 	if channels {
-		cfg = raftgroup.SubscriptionConfig{Structure: w.structure.id, Provider: func() ([]byte, error) { return p.snapshot(), nil }}
+		cfg = api.SubscriptionConfig{Structure: w.structure.id, Provider: func() ([]byte, error) { return p.snapshot(), nil }}
 	}
 	tasks{n}.Go(func() {
 		err := n.obtain(w.structure)
@@ -101,7 +102,7 @@ func (p *delayProgram) receive() bool {
 		data, err := p.m.Consume()
 		if err == nil {
 			p.load(data)
-		} else if !errors.Is(err, raftgroup.ErrClosed) {
+		} else if !errors.Is(err, api.ErrClosed) {
 			return false
 		}
 	}
@@ -114,7 +115,7 @@ func (p *delayProgram) receive() bool {
 }
 
 func (p *delayProgram) noteDeletion(err error) {
-	if errors.Is(err, raftgroup.ErrDeleted) {
+	if errors.Is(err, api.ErrDeleted) {
 		p.w.histories.deleted(p.birth, p.w.now)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // readDelays are drawn at each creation and change. The shortest is too short for a slow network.
@@ -138,7 +138,7 @@ func (w *delayWorkload) administer() {
 }
 
 func (w *delayWorkload) create(ctx context.Context, n *node, delay time.Duration) error {
-	_, err := n.svc.Create(ctx, w.structure.id, raftgroup.Options{Voters: 3, SnapshotEntries: 10, ReadDelay: delay}, n.pick)
+	_, err := n.svc.Create(ctx, w.structure.id, api.Options{Voters: 3, SnapshotEntries: 10, ReadDelay: delay}, n.pick)
 	if err == nil {
 		w.delay = delay
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/internal/testing/long"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 var readSeeds = flag.Uint64("sim.reads", 2, "the number of seeds of TestDistantReads")
@@ -87,7 +87,7 @@ func (w *distantWorkload) run(voters uint32) {
 		return nodes
 	}
 	tasks{first}.Go(func() {
-		_, err := first.svc.Create(context.Background(), w.structure.id, raftgroup.Options{Voters: voters, SnapshotEntries: 50}, inOrder)
+		_, err := first.svc.Create(context.Background(), w.structure.id, api.Options{Voters: voters, SnapshotEntries: 50}, inOrder)
 		w.must(err)
 	})
 	w.tend()
@@ -155,7 +155,7 @@ func (w *distantWorkload) disturb() {
 	case 2:
 		w.changeLeader(context.Background(), n)
 	default:
-		change := raftgroup.OptionsChange{Options: raftgroup.Options{Voters: 3}, Fields: []raftgroup.Option{raftgroup.OptionVoters}}
+		change := api.OptionsChange{Options: api.Options{Voters: 3}, Fields: []api.Option{api.OptionVoters}}
 		if w.status(n).Options.Voters == 3 {
 			change.Options.Voters = 5
 		}
@@ -179,7 +179,7 @@ func (w *distantWorkload) cutOff(dc string) (heal func()) {
 	return w.cut(links...)
 }
 
-func (w *distantWorkload) status(n *node) raftgroup.GroupStatus {
+func (w *distantWorkload) status(n *node) api.GroupStatus {
 	status, _ := n.host.GroupStatus(w.structure.id)
 	return status
 }

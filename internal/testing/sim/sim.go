@@ -17,7 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/history/register"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -261,9 +261,9 @@ func (s *Sim) found(st id.Structure) error {
 	if len(s.nodes) >= 5 && s.chance(0.5) {
 		voters = 5
 	}
-	g := raftgroup.Genesis{
+	g := api.Genesis{
 		Group: id.Group{Structure: st}, Members: make(map[id.Replica]id.Node),
-		Options: raftgroup.Options{Voters: uint32(voters), SnapshotEntries: s.snapshotEntries()},
+		Options: api.Options{Voters: uint32(voters), SnapshotEntries: s.snapshotEntries()},
 	}
 	copy(g.Token[:], st[:])
 	first := voters
@@ -298,7 +298,7 @@ func (s *Sim) isBorn(st id.Structure) bool {
 }
 
 // found makes a node's first replica of a group, if it is one of its members.
-func (n *node) found(g raftgroup.Genesis) error {
+func (n *node) found(g api.Genesis) error {
 	for _, member := range g.Members {
 		if member == n.id {
 			return n.prepare(g)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/catalog"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestDeleteDuringAPartition tells of a structure that is deleted while one of
@@ -45,7 +45,7 @@ func TestDeleteDuringAPartition(t *testing.T) {
 		}
 		return strings.Join(lives, ", ")
 	}
-	options := raftgroup.Options{Voters: 3, SnapshotEntries: 100}
+	options := api.Options{Voters: 3, SnapshotEntries: 100}
 	all := s.nodes[0].pick
 	pass(20 * time.Second) // the catalog grows
 

@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/history"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // subscriber is one subscription with the program behind it: it proposes now
@@ -43,7 +44,7 @@ func (n *node) subscribe(group int) error {
 		sub.base = s.rng.IntN(5)
 	}
 	st := &s.structures[group]
-	cfg := raftgroup.SubscriptionConfig{Structure: st.id, Provider: sub.provide, Window: 64 << 10}
+	cfg := api.SubscriptionConfig{Structure: st.id, Provider: sub.provide, Window: 64 << 10}
 	if s.chance(0.3) {
 		cfg.ProposalTimeout = s.between(50*time.Millisecond, 5*time.Second)
 	}
@@ -120,7 +121,7 @@ func (sub *subscriber) look() {
 		known := sub.opened()
 		if sub.due {
 			data, err := sub.m.Consume()
-			if err != nil && !errors.Is(err, raftgroup.ErrClosed) {
+			if err != nil && !errors.Is(err, api.ErrClosed) {
 				break
 			}
 			if sub.due = false; err == nil { // else the subscription ends
@@ -172,17 +173,17 @@ func (sub *subscriber) errors() {
 		if !ok {
 			return
 		}
-		sub.short = sub.short || errors.Is(err, raftgroup.ErrUndelivered)
-		sub.deleted = sub.deleted || errors.Is(err, raftgroup.ErrDeleted)
-		var pe *raftgroup.ProposalError
+		sub.short = sub.short || errors.Is(err, api.ErrUndelivered)
+		sub.deleted = sub.deleted || errors.Is(err, api.ErrDeleted)
+		var pe *api.ProposalError
 		if !errors.As(err, &pe) {
 			continue
 		}
 		fate := history.FateUnknown
 		switch {
-		case errors.Is(err, raftgroup.ErrNeverCommitted):
+		case errors.Is(err, api.ErrNeverCommitted):
 			fate = history.FateNever
-		case errors.Is(err, raftgroup.ErrProposalExpired):
+		case errors.Is(err, api.ErrProposalExpired):
 			fate = history.FateExpired
 		}
 		sub.n.s.must(sub.journal.Report(pe.Proposal, fate, err.Error()))

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/timed"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // timeError bounds the error of log time while one clock is a year off: the longest round trip of a clock probe.
@@ -25,9 +26,9 @@ type timedWorkload struct {
 	*timedCounts
 	structure id.Structure
 	clients   []*timedClient
-	hashes    map[raftgroup.Position]uint64
-	owners    map[raftgroup.SessionID]sessionOwner // of sessions with a TTL
-	wrong     *node                                // its clock jumps
+	hashes    map[api.Position]uint64
+	owners    map[api.SessionID]sessionOwner // of sessions with a TTL
+	wrong     *node                          // its clock jumps
 	wasOld    []string
 }
 
@@ -80,7 +81,7 @@ func runTimed(t *testing.T, seed uint64, counts *timedCounts) (trace uint64) {
 	}
 	w := &timedWorkload{
 		Sim: s, timedCounts: counts, structure: id.Structure{15: 200}, wrong: s.nodes[s.rng.IntN(3)],
-		hashes: make(map[raftgroup.Position]uint64), owners: make(map[raftgroup.SessionID]sessionOwner),
+		hashes: make(map[api.Position]uint64), owners: make(map[api.SessionID]sessionOwner),
 	}
 	w.start()
 	s.runUntil(s.now.Add(s.plan.faulty()), nil)
@@ -100,8 +101,8 @@ func runTimed(t *testing.T, seed uint64, counts *timedCounts) (trace uint64) {
 }
 
 func (w *timedWorkload) start() {
-	g := raftgroup.Genesis{
-		Group: id.Group{Structure: w.structure}, Token: raftgroup.Token(w.structure), Options: raftgroup.Options{Voters: 3, SnapshotEntries: 30},
+	g := api.Genesis{
+		Group: id.Group{Structure: w.structure}, Token: api.Token(w.structure), Options: api.Options{Voters: 3, SnapshotEntries: 30},
 		Members: map[id.Replica]id.Node{1: w.nodes[0].id, 2: w.nodes[1].id, 3: w.nodes[2].id},
 	}
 	for i, n := range w.nodes {
@@ -153,7 +154,7 @@ func (w *timedWorkload) subscribe(n *node) {
 	c.machine.Observe = func(call timed.Call) { w.checkCall(c, call) }
 	ttl := time.Duration(w.rng.IntN(4)) * time.Second
 	var err error
-	if c.m, err = n.host.SubscribeManually(raftgroup.SubscriptionConfig{Structure: w.structure, Machine: c.machine, SessionTTL: ttl, Join: true}); err != nil {
+	if c.m, err = n.host.SubscribeManually(api.SubscriptionConfig{Structure: w.structure, Machine: c.machine, SessionTTL: ttl, Join: true}); err != nil {
 		return
 	}
 	w.clients = append(w.clients, c)
@@ -171,7 +172,7 @@ func (w *timedWorkload) subscribe(n *node) {
 func (w *timedWorkload) act(ctx context.Context, c *timedClient, ttl time.Duration) {
 	sub := c.m.Subscription()
 	session, err := sub.Session(ctx)
-	var upgrade *raftgroup.UpgradeError
+	var upgrade *api.UpgradeError
 	if errors.As(err, &upgrade) {
 		if w.upgrades++; len(upgrade.Nodes) == 0 || !slices.Contains(w.wasOld, upgrade.Nodes[0]) {
 			w.broken("the wrong nodes are named: %v", err)
@@ -195,7 +196,7 @@ func (w *timedWorkload) act(ctx context.Context, c *timedClient, ttl time.Durati
 		}
 	default:
 		result, _ := sub.ProposeAndWait(ctx, timed.After(w.between(time.Millisecond, 6*time.Second)))
-		if commit, ok := result.(raftgroup.Commit); ok && commit.Time.Before(earliest) {
+		if commit, ok := result.(api.Commit); ok && commit.Time.Before(earliest) {
 			w.broken("log time lags: %s", commit.Time)
 		}
 	}
@@ -219,8 +220,8 @@ func (w *timedWorkload) checkCall(c *timedClient, call timed.Call) {
 	if call.Session == 0 {
 		w.fired++
 	}
-	if o, known := w.owners[call.Session]; known && call.Change > raftgroup.SessionOpened && o.client.runs() {
-		if call.Change == raftgroup.SessionExpired {
+	if o, known := w.owners[call.Session]; known && call.Change > api.SessionOpened && o.client.runs() {
+		if call.Change == api.SessionExpired {
 			w.lost++
 		}
 		// A paused process closes no channel, but must know as soon as it asks.
@@ -235,7 +236,7 @@ func (w *timedWorkload) converged() bool {
 	for _, c := range w.clients {
 		s := c.machine.State()
 		if !c.runs() || s.Hash != w.clients[0].machine.State().Hash || len(s.Deadlines) > 0 ||
-			len(s.Live) != len(w.clients) || !slices.Contains(s.Live, raftgroup.SessionID(c.m.Session())) {
+			len(s.Live) != len(w.clients) || !slices.Contains(s.Live, api.SessionID(c.m.Session())) {
 			return false
 		}
 	}

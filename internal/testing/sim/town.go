@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/history"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -58,7 +59,7 @@ type resident struct {
 
 // citizen is what a town knows of a structure.
 type citizen struct {
-	options raftgroup.Options
+	options api.Options
 	homes   []*node // where its programs are
 }
 
@@ -75,15 +76,15 @@ type TownFigures struct {
 	Listed    int           // structures that have a list of data centers in the end
 	ListMoves int           // votes of such structures that moved without having to
 
-	first    map[id.Group]time.Time             // when groups were first seen
-	amiss    map[id.Group]time.Time             // since when something that must be well is not
-	newest   map[id.Group]raftgroup.GroupStatus // of all that any node has shown, also of those that are down now
+	first    map[id.Group]time.Time       // when groups were first seen
+	amiss    map[id.Group]time.Time       // since when something that must be well is not
+	newest   map[id.Group]api.GroupStatus // of all that any node has shown, also of those that are down now
 	whole    time.Duration
 	well     bool
 	seen     time.Time // what was steady at the last look
 	looked   time.Time
 	finished bool
-	voters   map[id.Group]raftgroup.GroupStatus // as of the newest membership that was seen
+	voters   map[id.Group]api.GroupStatus // as of the newest membership that was seen
 }
 
 const (
@@ -98,7 +99,7 @@ const (
 func newTown(s *Sim) *town {
 	lists := listWatch{givenUp: make(map[id.Group][]id.Replica), restricted: make(map[id.Group]time.Time)}
 	return &town{Sim: s, lists: lists, delays: make(map[[2]string]time.Duration), cuts: make(map[[2]int]int), life: TownFigures{
-		first: make(map[id.Group]time.Time), amiss: make(map[id.Group]time.Time), newest: make(map[id.Group]raftgroup.GroupStatus), voters: make(map[id.Group]raftgroup.GroupStatus)}}
+		first: make(map[id.Group]time.Time), amiss: make(map[id.Group]time.Time), newest: make(map[id.Group]api.GroupStatus), voters: make(map[id.Group]api.GroupStatus)}}
 }
 
 // found makes the first node, and the catalog on it.
@@ -137,8 +138,8 @@ func (t *town) found() error {
 }
 
 // wishes draws a structure's options.
-func (t *town) wishes() raftgroup.Options {
-	o := raftgroup.Options{Voters: 3, SnapshotEntries: uint64(20 + t.rng.IntN(200))}
+func (t *town) wishes() api.Options {
+	o := api.Options{Voters: 3, SnapshotEntries: uint64(20 + t.rng.IntN(200))}
 	switch x := t.rng.IntN(100); {
 	case x < 15:
 		o.Voters = 5
@@ -177,11 +178,11 @@ func (t *town) configure(n *node, cfg *raftgroup.Config) {
 		return 2 * t.distance(n, to), to != nil
 	}
 	cfg.Distant = n.isDistant
-	cfg.Events = func(e raftgroup.Event) {
+	cfg.Events = func(e api.Event) {
 		switch e.Kind {
-		case raftgroup.EventReplicaReplaced:
+		case api.EventReplicaReplaced:
 			t.life.Moves++
-		case raftgroup.EventReplicaLost:
+		case api.EventReplicaLost:
 			t.life.Lost++
 			t.lists.givenUp[e.Group] = append(t.lists.givenUp[e.Group], e.Replica)
 		}
@@ -311,7 +312,7 @@ func (t *town) place(n *node, st *structure, without []id.Node) []id.Node {
 	return placement.CandidatesFor(placement.Node{ID: n.id, DataCenter: n.dc}, st.id, usable(gossip{n}.Nodes()), st.options.Placement(), without)
 }
 
-func usable(nodes []raftgroup.Node) (out []placement.Node) {
+func usable(nodes []api.Node) (out []placement.Node) {
 	for _, o := range nodes {
 		if !o.Leaving {
 			out = append(out, placement.Node{ID: o.ID, DataCenter: o.DataCenter, Rack: o.Rack, Capacity: o.Capacity})

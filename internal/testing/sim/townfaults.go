@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // free lists the nodes to which nothing happens at present.
@@ -436,11 +436,11 @@ func (t *town) alters(p particulars) bool {
 		}
 		wish := t.wishes()
 		wish.SnapshotEntries = st.options.SnapshotEntries
-		change := raftgroup.OptionsChange{Options: wish, Fields: []raftgroup.Option{
-			raftgroup.OptionVoters, raftgroup.OptionLearnersPerDataCenter, raftgroup.OptionPinnedDataCenters, raftgroup.OptionPreferredDataCenter,
+		change := api.OptionsChange{Options: wish, Fields: []api.Option{
+			api.OptionVoters, api.OptionLearnersPerDataCenter, api.OptionPinnedDataCenters, api.OptionPreferredDataCenter,
 		}}
 		if t.plan.Regions {
-			change.Fields = append(change.Fields, raftgroup.OptionDataCenters, raftgroup.OptionVoterDataCenters)
+			change.Fields = append(change.Fields, api.OptionDataCenters, api.OptionVoterDataCenters)
 		}
 		st.options, done = wish, true // for the next birth; what holds is what the group's log says
 		n := who[0]

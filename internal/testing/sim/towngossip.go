@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // What gossip does in a town. Each node has a view of each other one, which
@@ -18,16 +18,16 @@ type sight struct {
 	alive   bool
 	life    uint64
 	leaving bool
-	list    []raftgroup.Hosted
+	list    []api.Hosted
 	listed  int
 }
 
 // gossip is a node's view.
 type gossip struct{ n *node }
 
-// Nodes implements raftgroup.Directory.
-func (d gossip) Nodes() []raftgroup.Node {
-	out := make([]raftgroup.Node, 0, townNodes)
+// Nodes implements api.Directory.
+func (d gossip) Nodes() []api.Node {
+	out := make([]api.Node, 0, townNodes)
 	for _, o := range d.n.s.nodes {
 		life, leaving := o.life, o.leaving
 		if o != d.n {
@@ -37,12 +37,12 @@ func (d gossip) Nodes() []raftgroup.Node {
 			}
 			life, leaving = v.life, v.leaving
 		}
-		out = append(out, raftgroup.Node{ID: o.id, Incarnation: life, DataCenter: o.dc, Rack: o.rack, Capacity: 1, Leaving: leaving})
+		out = append(out, api.Node{ID: o.id, Incarnation: life, DataCenter: o.dc, Rack: o.rack, Capacity: 1, Leaving: leaving})
 	}
 	return out
 }
 
-func (d gossip) advertised(o *node) []raftgroup.Hosted {
+func (d gossip) advertised(o *node) []api.Hosted {
 	if o == d.n {
 		return o.published
 	}
@@ -52,8 +52,8 @@ func (d gossip) advertised(o *node) []raftgroup.Hosted {
 	return nil
 }
 
-// Publish implements raftgroup.Directory.
-func (d gossip) Publish(hosted []raftgroup.Hosted) {
+// Publish implements api.Directory.
+func (d gossip) Publish(hosted []api.Hosted) {
 	n, t := d.n, d.n.s.town
 	n.lists++
 	n.published, n.listed = hosted, n.lists

@@ -8,7 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/placement"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // A town with Plan.Regions has five or six data centers, and most of its structures list some of them for their voters.
@@ -38,7 +38,7 @@ type listWatch struct {
 }
 
 // withList adds a list to most options. Some lists name a data center that does not exist.
-func (t *town) withList(o raftgroup.Options) raftgroup.Options {
+func (t *town) withList(o api.Options) api.Options {
 	if t.chance(0.2) {
 		return o
 	}
@@ -83,8 +83,8 @@ func (t *town) spreadOf(voters []id.Node) placement.Spread {
 }
 
 // checkMove compares two successive memberships of a group that has a list.
-func (t *town) checkMove(before, now raftgroup.GroupStatus) {
-	restricts := func(o raftgroup.Options) bool { return len(o.PinnedDataCenters) > 0 || o.DataCenters > 0 }
+func (t *town) checkMove(before, now api.GroupStatus) {
+	restricts := func(o api.Options) bool { return len(o.PinnedDataCenters) > 0 || o.DataCenters > 0 }
 	if restricts(before.Options) || restricts(now.Options) {
 		t.lists.restricted[now.Group] = t.now
 	}

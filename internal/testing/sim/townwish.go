@@ -13,7 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/placement"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // What must hold in a town, seen from above. While nothing changes (nobody comes
@@ -42,7 +42,7 @@ const (
 
 // standing is a group as whoever has applied most of its log has it.
 type standing struct {
-	raftgroup.GroupStatus
+	api.GroupStatus
 	leader *node // of the newest term; nil: nobody leads
 }
 
@@ -361,7 +361,7 @@ func (t *town) seenBy(n *node) string {
 // membership holds a membership that was not seen before against the rules of
 // changing one: an odd number of voters, never fewer because nodes died, and
 // never one of which the majority is gone for good.
-func (t *town) membership(s raftgroup.GroupStatus) {
+func (t *town) membership(s api.GroupStatus) {
 	before, known := t.life.voters[s.Group]
 	if known && s.Applied <= before.Applied || s.Joint {
 		return
@@ -424,7 +424,7 @@ func (t *town) canLose(nodes []*node) bool {
 }
 
 // changeIn reports whether a node's log has a membership change that is not applied.
-func (t *town) changeIn(n *node, s raftgroup.GroupStatus) bool {
+func (t *town) changeIn(n *node, s api.GroupStatus) bool {
 	for key, r := range t.watch.locals {
 		if key.node != n.number || r.group != s.Group || r.last <= s.Applied {
 			continue
@@ -444,7 +444,7 @@ func (t *town) changeIn(n *node, s raftgroup.GroupStatus) bool {
 
 func passing(err error) bool {
 	for _, p := range []error{
-		catalog.ErrCatalogUnavailable, catalog.ErrNoNodes, catalog.ErrDeleted, catalog.ErrClosed, raftgroup.ErrClosed, raftgroup.ErrLeaving, raftgroup.ErrBusy,
+		catalog.ErrCatalogUnavailable, catalog.ErrNoNodes, catalog.ErrDeleted, catalog.ErrClosed, api.ErrClosed, api.ErrLeaving, api.ErrBusy,
 	} {
 		if errors.Is(err, p) {
 			return true

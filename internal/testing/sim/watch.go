@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -47,7 +48,7 @@ type watch struct {
 	entries  map[entryAt]uint32    // checksums of what was appended
 	decision map[entryOf]committed // terms of what was committed
 	confs    map[id.Group][]confAt // memberships that were seen, by index
-	shown    map[showing]raftgroup.GroupStatus
+	shown    map[showing]api.GroupStatus
 
 	sound  map[id.Group]bool         // groups that the catalog has born
 	births map[uint64]catalog.Record // what the catalog created, by index
@@ -72,7 +73,7 @@ type replicaOf struct {
 // newReplica is what a ReplicaID belongs to before the group has its
 // incarnation: a birth's token.
 type newReplica struct {
-	token   raftgroup.Token
+	token   api.Token
 	replica uint64
 }
 
@@ -114,7 +115,7 @@ func newWatch(s *Sim) *watch {
 	return &watch{
 		s: s, leaders: make(map[inTerm]uint64), votes: make(map[voteIn]uint64), speakers: make(map[replicaOf]*node),
 		created: make(map[newReplica]local), locals: make(map[local]*replicaLog), entries: make(map[entryAt]uint32),
-		decision: make(map[entryOf]committed), confs: make(map[id.Group][]confAt), shown: make(map[showing]raftgroup.GroupStatus),
+		decision: make(map[entryOf]committed), confs: make(map[id.Group][]confAt), shown: make(map[showing]api.GroupStatus),
 		sound: make(map[id.Group]bool), births: make(map[uint64]catalog.Record), deaths: make(map[id.Structure][]uint64),
 	}
 }
@@ -133,7 +134,7 @@ const (
 )
 
 // message looks at one message when it is sent.
-func (w *watch) message(from *node, m raftgroup.Message) {
+func (w *watch) message(from *node, m api.Message) {
 	if m.From == 0 {
 		return // between hosts
 	}

@@ -34,14 +34,14 @@ type watchedLog struct {
 	life uint64
 }
 
-// NewGroup implements raftgroup.LogStore. When no number is left, the log asks
+// NewGroup implements api.LogStore. When no number is left, the log asks
 // for a flush by itself.
 func (l watchedLog) NewGroup() (uint64, error) {
 	l.n.submitted = true
 	return l.Log.NewGroup()
 }
 
-// Submit implements raftgroup.LogStore.
+// Submit implements api.LogStore.
 func (l watchedLog) Submit(updates []wal.Update, done func(error)) {
 	l.n.submitted = true
 	l.Log.Submit(updates, func(err error) {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/timed"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // abandon proposes a change and gives up after d. It reports whether the outcome is unknown.
@@ -19,7 +19,7 @@ func (k client) abandon(d time.Duration) bool {
 	ctx, cancel := context.WithTimeout(k.c.ctx(), d)
 	defer cancel()
 	_, err := k.ProposeAndWait(ctx, timed.After(0))
-	if errors.Is(err, raftgroup.ErrOutcomeUnknown) {
+	if errors.Is(err, api.ErrOutcomeUnknown) {
 		return true
 	}
 	k.c.must(err)
@@ -112,7 +112,7 @@ func TestClosedSessionCommitsNothing(t *testing.T) {
 		proposer.read()
 		propose()
 		for range cap(failures) {
-			if err := <-failures; !errors.Is(err, raftgroup.ErrNeverCommitted) && !errors.Is(err, raftgroup.ErrProposalExpired) {
+			if err := <-failures; !errors.Is(err, api.ErrNeverCommitted) && !errors.Is(err, api.ErrProposalExpired) {
 				t.Errorf("got %v", err)
 			}
 		}
@@ -121,7 +121,7 @@ func TestClosedSessionCommitsNothing(t *testing.T) {
 
 		c.must(closer.CloseSession(c.ctx(), session))
 		c.must(closer.CloseSession(c.ctx(), 1<<40))
-		if err := closer.CloseSession(c.ctx(), c.subscribe(leader, time.Minute).session().ID()); !errors.Is(err, raftgroup.ErrInvalidOptions) {
+		if err := closer.CloseSession(c.ctx(), c.subscribe(leader, time.Minute).session().ID()); !errors.Is(err, api.ErrInvalidOptions) {
 			t.Errorf("a session with a TTL: %v", err)
 		}
 	})

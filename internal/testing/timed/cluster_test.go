@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/internal/testing/timed"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const year = 365 * 24 * time.Hour
@@ -44,7 +45,7 @@ func run(t *testing.T, test func(*testing.T, *cluster)) {
 			}
 		}
 		c.startVoters()
-		c.structure = c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 20})
+		c.structure = c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 20})
 		test(t, c)
 	})
 }
@@ -72,7 +73,7 @@ func (c *cluster) must(err error) {
 	}
 }
 
-func (c *cluster) status(node int) raftgroup.GroupStatus {
+func (c *cluster) status(node int) api.GroupStatus {
 	st, _ := c.Nodes[node].Host.GroupStatus(c.structure)
 	return st
 }
@@ -115,7 +116,7 @@ type client struct {
 func (c *cluster) subscribe(node int, ttl time.Duration) client {
 	c.t.Helper()
 	m := &timed.Machine{}
-	sub, err := c.Nodes[node].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: c.structure, Machine: m, SessionTTL: ttl, Join: true})
+	sub, err := c.Nodes[node].Host.Subscribe(api.SubscriptionConfig{Structure: c.structure, Machine: m, SessionTTL: ttl, Join: true})
 	c.must(err)
 	c.t.Cleanup(func() {
 		if v := m.State().Violation; v != "" {
@@ -125,11 +126,11 @@ func (c *cluster) subscribe(node int, ttl time.Duration) client {
 	return client{sub, m, c}
 }
 
-func (k client) after(d time.Duration) raftgroup.Commit {
+func (k client) after(d time.Duration) api.Commit {
 	k.c.t.Helper()
 	result, err := k.ProposeAndWait(k.c.ctx(), timed.After(d))
 	k.c.must(err)
-	return result.(raftgroup.Commit)
+	return result.(api.Commit)
 }
 
 func (k client) session() *raftgroup.Session {

@@ -29,7 +29,7 @@ func (c *cluster) keyring(id api.KeyID) *api.Keyring {
 func (c *cluster) subscribeKeyed(node int, ring *api.Keyring) client {
 	c.t.Helper()
 	m := &timed.Machine{}
-	sub, err := c.Nodes[node].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: c.structure, Machine: m, Keyring: ring, Join: true})
+	sub, err := c.Nodes[node].Host.Subscribe(api.SubscriptionConfig{Structure: c.structure, Machine: m, Keyring: ring, Join: true})
 	c.must(err)
 	return client{sub, m, c}
 }
@@ -49,7 +49,7 @@ func (c *cluster) awaitOnlyKey(node int, key api.KeyID) {
 func TestEncryptionNeedsUpgradedMembers(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		c.old[1].Store(true)
-		if _, err := c.subscribeKeyed(0, c.keyring(1)).ProposeAndWait(c.ctx(), timed.After(0)); !errors.Is(err, raftgroup.ErrUpgradeRequired) {
+		if _, err := c.subscribeKeyed(0, c.keyring(1)).ProposeAndWait(c.ctx(), timed.After(0)); !errors.Is(err, api.ErrUpgradeRequired) {
 			t.Errorf("got %v", err)
 		}
 		c.old[1].Store(false)
@@ -236,7 +236,7 @@ func TestRotationWaitsForAnAbsentSubscriberUntilItsSessionExpires(t *testing.T) 
 
 // withoutKeyMethod makes one node answer the question for a key as it answers any method that it does not know.
 type withoutKeyMethod struct {
-	raftgroup.Network
+	api.Network
 	released id.Node
 }
 
@@ -272,7 +272,7 @@ func TestOneKeyringRotatesManyStructures(t *testing.T) {
 		const structures = 100
 		ring, other := c.keyring(1), c.keyring(1)
 		for i := range structures {
-			c.structure = c.Born(rig.Structure(uint64(10+i)), 3, raftgroup.Options{})
+			c.structure = c.Born(rig.Structure(uint64(10+i)), 3, api.Options{})
 			c.subscribeKeyed(0, ring).after(0)
 			c.subscribeKeyed(1, other).after(0)
 		}

@@ -14,14 +14,15 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/internal/testing/timed"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
 // replace continues the test with a group that replaces another history.
-func (c *cluster) replace(leases *raftgroup.Leases) {
+func (c *cluster) replace(leases *api.Leases) {
 	c.structure = rig.Structure(10)
-	genesis := c.Genesis(c.structure, 3, raftgroup.Options{SnapshotEntries: 20})
-	genesis.Succession = &raftgroup.Succession{Leases: leases}
+	genesis := c.Genesis(c.structure, 3, api.Options{SnapshotEntries: 20})
+	genesis.Succession = &api.Succession{Leases: leases}
 	for _, n := range c.Nodes[:3] {
 		c.must(n.Host.Prepare(genesis))
 		c.must(n.Host.StartPrepared(c.ctx(), genesis.Token, id.Incarnation{Birth: 2}))
@@ -34,11 +35,11 @@ type epochCounter struct {
 	epochs atomic.Int32
 }
 
-func (m *epochCounter) OnEpoch(raftgroup.Commit) { m.epochs.Add(1) }
+func (m *epochCounter) OnEpoch(api.Commit) { m.epochs.Add(1) }
 
 func (c *cluster) observeEpochs(node int, ttl time.Duration) (client, *atomic.Int32) {
 	m := &epochCounter{}
-	sub, err := c.Nodes[node].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: c.structure, Machine: m, SessionTTL: ttl, Join: true})
+	sub, err := c.Nodes[node].Host.Subscribe(api.SubscriptionConfig{Structure: c.structure, Machine: m, SessionTTL: ttl, Join: true})
 	c.must(err)
 	return client{sub, &m.Machine, c}, &m.epochs
 }
@@ -110,7 +111,7 @@ func TestSessionsOutwaitReplacedLeases(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, c *cluster) {
 				began := time.Now()
-				c.replace(&raftgroup.Leases{Ended: began.Add(-tc.age), TTL: tc.known})
+				c.replace(&api.Leases{Ended: began.Add(-tc.age), TTL: tc.known})
 				k, _ := c.observeEpochs(0, tc.own)
 				k.after(0)
 				if tc.wait > 0 {

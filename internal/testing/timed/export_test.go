@@ -11,7 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // expectExport has node 3 ask all nodes for an export, which must fail.
@@ -22,7 +22,7 @@ func (c *cluster) expectExport(why string, noQuorum, tooOld bool) {
 		hints = append(hints, n.ID)
 	}
 	_, err := c.Nodes[3].Host.Export(c.ctx(), c.status(0).Group, hints, nil)
-	if err == nil || errors.Is(err, raftgroup.ErrNotLeader) != noQuorum || errors.Is(err, raftgroup.ErrUpgradeRequired) != tooOld {
+	if err == nil || errors.Is(err, api.ErrNotLeader) != noQuorum || errors.Is(err, api.ErrUpgradeRequired) != tooOld {
 		c.t.Errorf("%s: %v", why, err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/timed"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestCleanExitHandsOver(t *testing.T) {
@@ -95,7 +95,7 @@ func TestOwnerThatCannotActLosesItsSession(t *testing.T) {
 					}
 					return nil
 				})
-				sub, err := c.Nodes[node].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: c.structure, Machine: m, SessionTTL: ttl})
+				sub, err := c.Nodes[node].Host.Subscribe(api.SubscriptionConfig{Structure: c.structure, Machine: m, SessionTTL: ttl})
 				c.must(err)
 				session, observer := client{sub, m, c}.session(), c.subscribe(leader, 0)
 				observer.after(0)

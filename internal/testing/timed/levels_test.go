@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestOldMemberBlocksTheLevel(t *testing.T) {
@@ -19,13 +20,13 @@ func TestOldMemberBlocksTheLevel(t *testing.T) {
 		_, proposeErr := k.ProposeAndWait(c.ctx(), []byte("1s"))
 		_, sessionErr := k.Session(c.ctx())
 		for _, err := range []error{k.AwaitLevel(c.ctx()), proposeErr, sessionErr, k.ReadBarrier(c.ctx())} {
-			var e *raftgroup.UpgradeError
+			var e *api.UpgradeError
 			if !errors.As(err, &e) || !slices.Equal(e.Nodes, []string{c.Nodes[1].ID.String()}) || !slices.Equal(e.Unknown, []string{c.Nodes[2].ID.String()}) {
 				t.Errorf("got %v", err)
 			}
 		}
 		c.old[1].Store(false)
-		if err := c.subscribe(0, 0).AwaitLevel(c.ctx()); !errors.Is(err, raftgroup.ErrUpgradeRequired) {
+		if err := c.subscribe(0, 0).AwaitLevel(c.ctx()); !errors.Is(err, api.ErrUpgradeRequired) {
 			t.Errorf("with a member of unknown version: %v", err)
 		}
 		if st := c.status(0); st.Applied > st.Term {
@@ -61,7 +62,7 @@ func TestRunningSubscriptionRaisesTheLevel(t *testing.T) {
 			t.Errorf("level %d is available beside an old node", level)
 		}
 		for _, level := range []uint32{2, 2, raftgroup.FeatureLevel + 1} {
-			if err := k.RequireFeatureLevel(c.ctx(), level); !errors.Is(err, raftgroup.ErrUpgradeRequired) {
+			if err := k.RequireFeatureLevel(c.ctx(), level); !errors.Is(err, api.ErrUpgradeRequired) {
 				t.Errorf("level %d: %v", level, err)
 			}
 		}
@@ -81,7 +82,7 @@ func TestUnsubscribingEndsTheWaitForALevel(t *testing.T) {
 		k := c.subscribe(0, 0)
 		k.after(0)
 		c.must(k.Unsubscribe(c.ctx()))
-		if err := k.RequireFeatureLevel(c.ctx(), raftgroup.FeatureLevel); !errors.Is(err, raftgroup.ErrClosed) {
+		if err := k.RequireFeatureLevel(c.ctx(), raftgroup.FeatureLevel); !errors.Is(err, api.ErrClosed) {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // State is the replicated state.
@@ -21,7 +21,7 @@ type State struct {
 	Changes   uint64
 	Fired     int
 	Deadlines []time.Time // sorted
-	Live      []raftgroup.SessionID
+	Live      []api.SessionID
 	Closed    int
 	Expired   int
 	Violation string // the first call that broke the contract
@@ -29,9 +29,9 @@ type State struct {
 
 // Call is one call to the machine.
 type Call struct {
-	raftgroup.Commit
-	Change raftgroup.SessionChange // 0 unless it is OnSession
-	Hash   uint64                  // of the state after it
+	api.Commit
+	Change api.SessionChange // 0 unless it is OnSession
+	Hash   uint64            // of the state after it
 }
 
 // Machine sets a timer for each change.
@@ -44,7 +44,7 @@ type Machine struct {
 	restores int
 }
 
-// After returns a change that sets a timer. Its result is its raftgroup.Commit.
+// After returns a change that sets a timer. Its result is its api.Commit.
 func After(d time.Duration) []byte { return []byte(d.String()) }
 
 // State returns a copy of the state.
@@ -63,7 +63,7 @@ func (m *Machine) Restores() int {
 	return m.restores
 }
 
-func (s *State) require(ok bool, c raftgroup.Commit, what string) {
+func (s *State) require(ok bool, c api.Commit, what string) {
 	if !ok && s.Violation == "" {
 		s.Violation = fmt.Sprintf("entry %d: %s", c.Position.Index(), what)
 	}
@@ -71,7 +71,7 @@ func (s *State) require(ok bool, c raftgroup.Commit, what string) {
 
 func (s *State) isDue(now time.Time) bool { return len(s.Deadlines) > 0 && !s.Deadlines[0].After(now) }
 
-func (m *Machine) call(c raftgroup.Commit, change raftgroup.SessionChange, effect func(*State)) {
+func (m *Machine) call(c api.Commit, change api.SessionChange, effect func(*State)) {
 	m.mu.Lock()
 	s := &m.state
 	s.require(!c.Time.Before(s.Time), c, "time went back")
@@ -96,7 +96,7 @@ func (m *Machine) Apply(uint64, [][]byte) []any {
 }
 
 // ApplyCommit sets the timers. It ignores changes that are not positive durations.
-func (m *Machine) ApplyCommit(c raftgroup.Commit, changes [][]byte) (results []any) {
+func (m *Machine) ApplyCommit(c api.Commit, changes [][]byte) (results []any) {
 	m.call(c, 0, func(s *State) {
 		s.require(slices.Contains(s.Live, c.Session), c, "changes of a session that is not open")
 		for _, change := range changes {
@@ -122,7 +122,7 @@ func (m *Machine) NextDeadline() time.Time {
 }
 
 // OnTimer removes the timers that are due.
-func (m *Machine) OnTimer(c raftgroup.Commit) {
+func (m *Machine) OnTimer(c api.Commit) {
 	m.call(c, 0, func(s *State) {
 		for s.isDue(c.Time) {
 			s.Deadlines = s.Deadlines[1:]
@@ -132,28 +132,28 @@ func (m *Machine) OnTimer(c raftgroup.Commit) {
 }
 
 // OnSession tracks the live sessions.
-func (m *Machine) OnSession(c raftgroup.Commit, change raftgroup.SessionChange) {
+func (m *Machine) OnSession(c api.Commit, change api.SessionChange) {
 	m.call(c, change, func(s *State) {
-		s.require(slices.Contains(s.Live, c.Session) != (change == raftgroup.SessionOpened), c, "a session opened twice, or ended without being open")
-		s.Live = slices.DeleteFunc(s.Live, func(id raftgroup.SessionID) bool { return id == c.Session })
+		s.require(slices.Contains(s.Live, c.Session) != (change == api.SessionOpened), c, "a session opened twice, or ended without being open")
+		s.Live = slices.DeleteFunc(s.Live, func(id api.SessionID) bool { return id == c.Session })
 		switch change {
-		case raftgroup.SessionOpened:
+		case api.SessionOpened:
 			s.Live = append(s.Live, c.Session)
-		case raftgroup.SessionClosed:
+		case api.SessionClosed:
 			s.Closed++
-		case raftgroup.SessionExpired:
+		case api.SessionExpired:
 			s.Expired++
 		}
 	})
 }
 
-// Capture implements raftgroup.StateMachine.
+// Capture implements api.StateMachine.
 func (m *Machine) Capture() (func(io.Writer) error, error) {
 	s := m.State()
 	return func(w io.Writer) error { return json.NewEncoder(w).Encode(s) }, nil
 }
 
-// Restore implements raftgroup.StateMachine.
+// Restore implements api.StateMachine.
 func (m *Machine) Restore(from io.Reader) error {
 	var s State
 	data, err := io.ReadAll(from)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/fault/quorum"
 	"github.com/copycat-replication/copycat/internal/testing/timed"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func (c *cluster) requireQuorum() context.Context { return quorum.Require(c.ctx()) }
@@ -43,7 +43,7 @@ func TestQuiescedReplicaNoticesALostQuorum(t *testing.T) {
 				c.Wait(25*time.Second, "the end of the wait", func() bool { return wait.Err() != nil })
 				c.expectNoQuorum("wait", wait.Err())
 				_, err := k.ProposeAndWait(c.requireQuorum(), timed.After(0))
-				if c.expectNoQuorum("propose", err); !errors.Is(err, raftgroup.ErrNeverCommitted) {
+				if c.expectNoQuorum("propose", err); !errors.Is(err, api.ErrNeverCommitted) {
 					t.Errorf("a refused proposal: %v", err)
 				}
 				c.expectNoQuorum("send", k.Send(c.requireQuorum(), timed.After(0)))
@@ -72,7 +72,7 @@ func TestPendingCallsEndWithTheQuorum(t *testing.T) {
 		patient := make(chan error)
 		go func() { patient <- k.ReadBarrier(t.Context()) }()
 		_, err = k.ProposeAndWait(c.requireQuorum(), timed.After(0))
-		if c.expectNoQuorum("propose", err); !errors.Is(err, raftgroup.ErrOutcomeUnknown) {
+		if c.expectNoQuorum("propose", err); !errors.Is(err, api.ErrOutcomeUnknown) {
 			t.Errorf("a pending proposal: %v", err)
 		}
 

@@ -16,7 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/internal/testing/timed"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const readDelay = 250 * time.Millisecond
@@ -29,15 +29,15 @@ func (c *cluster) wan() {
 		}
 		return 0
 	})
-	_, err := c.Nodes[0].Host.Alter(c.ctx(), c.structure, raftgroup.OptionsChange{
-		Options: raftgroup.Options{PreferredDataCenter: "dc1"}, Fields: []raftgroup.Option{raftgroup.OptionPreferredDataCenter},
+	_, err := c.Nodes[0].Host.Alter(c.ctx(), c.structure, api.OptionsChange{
+		Options: api.Options{PreferredDataCenter: "dc1"}, Fields: []api.Option{api.OptionPreferredDataCenter},
 	})
 	c.must(err)
 	c.Wait(time.Minute, "the leader on node 0", func() bool { return c.status(0).IsLeader })
 }
 
 func (c *cluster) tryDelay(node int, d time.Duration) error {
-	change := raftgroup.OptionsChange{Options: raftgroup.Options{ReadDelay: d}, Fields: []raftgroup.Option{raftgroup.OptionReadDelay}}
+	change := api.OptionsChange{Options: api.Options{ReadDelay: d}, Fields: []api.Option{api.OptionReadDelay}}
 	_, err := c.Nodes[node].Host.Alter(c.ctx(), c.structure, change)
 	return err
 }
@@ -191,7 +191,7 @@ func TestReadDelayGatesEveryPath(t *testing.T) {
 	const delay = time.Second
 	paths := map[string]func(c *cluster, k client) (reveal func()){
 		"channel": func(c *cluster, _ client) func() {
-			sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: c.structure, Provider: func() ([]byte, error) { return nil, nil }})
+			sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: c.structure, Provider: func() ([]byte, error) { return nil, nil }})
 			c.must(err)
 			return func() {
 				for <-sub.Commits() == nil {
@@ -244,7 +244,7 @@ func TestReadSettlesAbandonedProposalsDespiteItsCache(t *testing.T) {
 			ctx, cancel := context.WithTimeout(c.ctx(), patience)
 			_, err := k.ProposeAndWait(ctx, timed.After(0))
 			cancel()
-			if seen := k.read().Changes; !errors.Is(err, raftgroup.ErrOutcomeUnknown) || seen != uint64(i+1) {
+			if seen := k.read().Changes; !errors.Is(err, api.ErrOutcomeUnknown) || seen != uint64(i+1) {
 				t.Errorf("abandoned after %s with %v, the next read sees %d changes", patience, err, seen)
 			}
 		}
@@ -297,11 +297,11 @@ func TestSessionsUnderADelayLongerThanTheirTTL(t *testing.T) {
 
 func TestUnsubscribeWaitsOutTheLongestDelay(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
-		all := c.delayed(raftgroup.MaxReadDelay)
+		all := c.delayed(api.MaxReadDelay)
 		owner, reader := all[1], all[2]
 		s := owner.session()
 		defer c.checkReads([]client{reader})()
-		time.Sleep(2 * raftgroup.MaxReadDelay)
+		time.Sleep(2 * api.MaxReadDelay)
 		c.must(owner.Unsubscribe(c.ctx()))
 		if slices.Contains(reader.read().Live, s.ID()) {
 			t.Error("a read sees a session after Unsubscribe")
@@ -314,7 +314,7 @@ func TestReadFailsAfterShutdownDespiteItsCache(t *testing.T) {
 		k := c.delayed(readDelay)[0]
 		k.warm()
 		c.Nodes[0].Stop()
-		if err := k.ReadBarrier(c.ctx()); !errors.Is(err, raftgroup.ErrClosed) {
+		if err := k.ReadBarrier(c.ctx()); !errors.Is(err, api.ErrClosed) {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -380,7 +380,7 @@ func TestShortReadDelayNamesOneThatWouldDo(t *testing.T) {
 		defer c.checkReads(all)()
 		time.Sleep(time.Second)
 		all[0].after(0)
-		short := func(node int) raftgroup.ShortDelay {
+		short := func(node int) api.ShortDelay {
 			return c.Nodes[node].Host.SubscriptionObstacles().ShortDelay[c.structure]
 		}
 		far := short(2)
@@ -405,7 +405,7 @@ func TestReadDelayNeedsNewMembers(t *testing.T) {
 		k.after(0)
 		for _, blocker := range []*atomic.Bool{&c.old[b], &c.unknown[b]} {
 			blocker.Store(true)
-			if e, ok := errors.AsType[*raftgroup.UpgradeError](c.tryDelay(a, readDelay)); !ok || !slices.Equal(append(e.Nodes, e.Unknown...), []string{c.Nodes[b].ID.String()}) {
+			if e, ok := errors.AsType[*api.UpgradeError](c.tryDelay(a, readDelay)); !ok || !slices.Equal(append(e.Nodes, e.Unknown...), []string{c.Nodes[b].ID.String()}) {
 				t.Errorf("got %v", e)
 			}
 			c.must(c.tryDelay(a, 0))
@@ -417,13 +417,13 @@ func TestReadDelayNeedsNewMembers(t *testing.T) {
 
 		// A genesis with a delay waits for the upgrade, and works meanwhile.
 		c.old[b].Store(true)
-		if err := c.Nodes[a].Host.CheckCreation(rig.Structure(10), raftgroup.Options{ReadDelay: readDelay}); !errors.Is(err, raftgroup.ErrUpgradeRequired) {
+		if err := c.Nodes[a].Host.CheckCreation(rig.Structure(10), api.Options{ReadDelay: readDelay}); !errors.Is(err, api.ErrUpgradeRequired) {
 			t.Errorf("creation: %v", err)
 		}
-		c.structure = c.Born(rig.Structure(10), 3, raftgroup.Options{ReadDelay: readDelay})
+		c.structure = c.Born(rig.Structure(10), 3, api.Options{ReadDelay: readDelay})
 		l := newPlain(c, a)
 		l()
-		if err := c.tryDelay(a, 0); !errors.Is(err, raftgroup.ErrUpgradeRequired) {
+		if err := c.tryDelay(a, 0); !errors.Is(err, api.ErrUpgradeRequired) {
 			t.Errorf("turning it off: %v, and the delay is %s", err, c.status(a).Options.ReadDelay)
 		}
 		c.Wait(time.Minute, "quiescence", c.isQuiesced)
@@ -436,7 +436,7 @@ func TestReadDelayNeedsNewMembers(t *testing.T) {
 
 // newPlain returns a function that commits a change through channels, which need no feature level.
 func newPlain(c *cluster, node int) func() {
-	sub, err := c.Nodes[node].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: c.structure, Provider: func() ([]byte, error) { return nil, nil }})
+	sub, err := c.Nodes[node].Host.Subscribe(api.SubscriptionConfig{Structure: c.structure, Provider: func() ([]byte, error) { return nil, nil }})
 	c.must(err)
 	return func() {
 		sub.Propose() <- []byte("x")
@@ -449,7 +449,7 @@ func newPlain(c *cluster, node int) func() {
 
 func TestReadDelayOfAGenesisPrecedesTheFirstChange(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
-		c.structure = c.Born(rig.Structure(10), 3, raftgroup.Options{ReadDelay: 2 * time.Second})
+		c.structure = c.Born(rig.Structure(10), 3, api.Options{ReadDelay: 2 * time.Second})
 		k := c.subscribe(1, 0)
 		c.must(k.AwaitLevel(c.ctx()))
 		if write := took(func() { k.after(0) }); write < 2*time.Second || write > 2200*time.Millisecond {

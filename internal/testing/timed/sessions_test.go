@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestOwnerLearnsOfTheLossFirst(t *testing.T) {
@@ -28,7 +29,7 @@ func TestOwnerLearnsOfTheLossFirst(t *testing.T) {
 					c.isolate(node)
 					cut := time.Now()
 					<-done
-					if took := time.Since(cut); took < ttl || observer.State().Expired != 0 || !errors.Is(session.Err(), raftgroup.ErrSessionEnded) {
+					if took := time.Since(cut); took < ttl || observer.State().Expired != 0 || !errors.Is(session.Err(), api.ErrSessionEnded) {
 						t.Errorf("lost after %s with %v; the observer has %+v", took, session.Err(), observer.State())
 					}
 					if leads { // the count starts again after the election
@@ -98,7 +99,7 @@ func TestSessionEndsReachTheMachine(t *testing.T) {
 		ends := func(s *raftgroup.Session, how string, limit time.Duration, closed, expired int) {
 			t.Helper()
 			c.Wait(limit, how, func() bool { return !slices.Contains(observer.read().Live, s.ID()) })
-			if got := observer.State(); got.Closed != closed || got.Expired != expired || !errors.Is(s.Err(), raftgroup.ErrSessionEnded) {
+			if got := observer.State(); got.Closed != closed || got.Expired != expired || !errors.Is(s.Err(), api.ErrSessionEnded) {
 				t.Errorf("%s: %+v, %v", how, got, s.Err())
 			}
 		}
@@ -108,7 +109,7 @@ func TestSessionEndsReachTheMachine(t *testing.T) {
 		s := k.session()
 		c.must(k.Unsubscribe(c.ctx()))
 		ends(s, "unsubscribe", time.Second, 1, 0)
-		if _, err := k.Session(c.ctx()); !errors.Is(err, raftgroup.ErrClosed) || !errors.Is(s.Err(), raftgroup.ErrClosed) {
+		if _, err := k.Session(c.ctx()); !errors.Is(err, api.ErrClosed) || !errors.Is(s.Err(), api.ErrClosed) {
 			t.Errorf("after Unsubscribe: %v, %v", err, s.Err())
 		}
 

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -157,7 +158,7 @@ func TestSoleNodeFollowsItsStep(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		c.Nodes[1].Crash(1)
 		c.Nodes[2].Crash(1)
-		c.structure = c.Born(rig.Structure(11), 1, raftgroup.Options{})
+		c.structure = c.Born(rig.Structure(11), 1, api.Options{})
 		k := c.subscribe(0, 0)
 		k.logIsAhead(0)
 		c.setClocks(badStep, 0)

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/internal/testing/timed"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestTimerWakesAQuiescedGroupWithOneEntry(t *testing.T) {
@@ -155,7 +156,7 @@ func TestManyDistantDeadlinesStayQuiesced(t *testing.T) {
 		c.startVoters()
 		all := make([]client, 10_000)
 		for i := range all {
-			c.structure = c.Born(rig.Structure(uint64(100+i)), 3, raftgroup.Options{})
+			c.structure = c.Born(rig.Structure(uint64(100+i)), 3, api.Options{})
 			all[i] = c.subscribe(i%3, 0)
 			c.must(all[i].Send(t.Context(), timed.After(time.Hour)))
 		}

@@ -24,7 +24,7 @@ func (c Code) Or(text string) Code {
 	return CodeOf(text)
 }
 
-// CodeOf reads a text that comes without a code: from an older release, or in raftgroup.GroupStatus.Waits.
+// CodeOf reads a text that comes without a code: from an older release, or in api.GroupStatus.Waits.
 // These wordings were released, so they stay here even if today's texts change.
 func CodeOf(text string) Code {
 	switch {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // journal is a subscriber whose data structure is the list of its commits.
@@ -27,7 +28,7 @@ type journal struct {
 	done  chan struct{}
 }
 
-func subscribe(t testing.TB, n *rig.Node, cfg raftgroup.SubscriptionConfig) *journal {
+func subscribe(t testing.TB, n *rig.Node, cfg api.SubscriptionConfig) *journal {
 	t.Helper()
 	j := newJournal(t)
 	j.subscribe(n, cfg)
@@ -39,7 +40,7 @@ func newJournal(t testing.TB, lines ...string) *journal {
 	return &journal{t: t, lines: lines, done: make(chan struct{})}
 }
 
-func (j *journal) subscribe(n *rig.Node, cfg raftgroup.SubscriptionConfig) {
+func (j *journal) subscribe(n *rig.Node, cfg api.SubscriptionConfig) {
 	j.t.Helper()
 	if cfg.Provider == nil {
 		cfg.Provider = j.provide
@@ -99,7 +100,7 @@ func (j *journal) serve() {
 
 func (j *journal) load() {
 	data, err := j.sub.Consume()
-	if j.stops && errors.Is(err, raftgroup.ErrClosed) {
+	if j.stops && errors.Is(err, api.ErrClosed) {
 		return
 	}
 	if err != nil {
@@ -168,8 +169,8 @@ func TestOneNode(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		s := c.Born(rig.Structure(7), 1, raftgroup.Options{})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(7), 1, api.Options{})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		j.propose("a", 1000)
 		c.Wait(10*time.Second, "1000 commits", func() bool { return j.count() == 1000 })
 		c.StopAll()
@@ -189,10 +190,10 @@ func TestThreeNodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{SnapshotEntries: 500})
+		s := c.Born(rig.Structure(7), 3, api.Options{SnapshotEntries: 500})
 		var js []*journal
 		for _, n := range c.Nodes {
-			js = append(js, subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}))
+			js = append(js, subscribe(t, n, api.SubscriptionConfig{Structure: s}))
 		}
 		for i, j := range js {
 			go j.propose(fmt.Sprint(i), 1000)
@@ -208,7 +209,7 @@ func TestThreeNodes(t *testing.T) {
 		c.StartAll()
 		js = nil
 		for _, n := range c.Nodes {
-			js = append(js, subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}))
+			js = append(js, subscribe(t, n, api.SubscriptionConfig{Structure: s}))
 		}
 		c.Wait(60*time.Second, "3000 commits everywhere after the restart", func() bool {
 			return js[0].count() == 3000 && js[1].count() == 3000 && js[2].count() == 3000

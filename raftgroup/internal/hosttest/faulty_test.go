@@ -12,13 +12,14 @@ import (
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
 // faultyNet is a node's network with a hook in front of its fetches and behind
 // its calls.
 type faultyNet struct {
-	raftgroup.Network
+	api.Network
 	fetch  atomic.Pointer[fetchHook]
 	answer func(method uint16, data []byte) ([]byte, error) // set before the node starts
 }

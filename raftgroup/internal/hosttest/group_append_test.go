@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -40,8 +41,8 @@ func TestSlowDiskTakesNoMoreThanItsShareOfMemory(t *testing.T) {
 		var journals []*journal
 		for i := range groups {
 			s := rig.Structure(uint64(i + 1))
-			c.Born(s, 3, raftgroup.Options{})
-			journals = append(journals, subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s}))
+			c.Born(s, 3, api.Options{})
+			journals = append(journals, subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s}))
 		}
 		time.Sleep(5 * time.Second)
 		var waiting atomic.Int64
@@ -87,10 +88,10 @@ func TestFullLogIsNotAskedAgainAndAgain(t *testing.T) {
 			log = &faultyLog{Log: c.Nodes[0].Log}
 			cfg.Log, cfg.Logger = log, slog.New(refusals)
 		}
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 1, api.Options{})
 		var subs []*raftgroup.Subscription
 		for range subscriptions {
-			sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) { return nil, nil }})
+			sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) { return nil, nil }})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -148,8 +149,8 @@ func TestLeaderWhoseDiskHangs(t *testing.T) {
 			log := withFaultyLog(c, c.Nodes[0])
 			var journals []*journal
 			for i := range groups {
-				s := c.Born(rig.Structure(uint64(i+1)), 3, raftgroup.Options{})
-				j := subscribe(t, c.Nodes[proposer], raftgroup.SubscriptionConfig{Structure: s})
+				s := c.Born(rig.Structure(uint64(i+1)), 3, api.Options{})
+				j := subscribe(t, c.Nodes[proposer], api.SubscriptionConfig{Structure: s})
 				j.propose("first", 1)
 				c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
 				journals = append(journals, j)
@@ -184,8 +185,8 @@ func withHungFollower(t *testing.T) (*rig.Cluster, id.Structure, *journal, *faul
 	c := rig.New(t, 3, 1)
 	slow := c.Nodes[2]
 	log := withFaultyLog(c, slow)
-	s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
-	j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+	s := c.Born(rig.Structure(9), 3, api.Options{})
+	j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 	j.propose("a", 1)
 	c.Wait(time.Minute, "a change", func() bool { return slow.Host.Groups()[0].Commits == 1 })
 	log.hold(func(wal.Update) bool { return true })
@@ -241,9 +242,9 @@ func TestOwnChangesBesideForwardedOnes(t *testing.T) {
 				cfg.Log, cfg.MaxUnwritten = &pacedLog{LogStore: cfg.Log, rate: 256 << 10}, 256<<10
 			}
 		}
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
-		own, other := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s}), subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s})
-		third := subscribe(t, c.Nodes[2], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
+		own, other := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s}), subscribe(t, c.Nodes[1], api.SubscriptionConfig{Structure: s})
+		third := subscribe(t, c.Nodes[2], api.SubscriptionConfig{Structure: s})
 		for i := range 100 {
 			other.sub.Propose() <- bytes.Repeat([]byte("x"), 64<<10)
 			if i == 30 {

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -23,7 +24,7 @@ func TestFollowerWaitsOneRoundTrip(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const way = 50 * time.Millisecond
-		c, s, ls := ledgers(t, raftgroup.Options{})
+		c, s, ls := ledgers(t, api.Options{})
 		leader := settled(t, c, s, ls)
 		c.Net.KeepOrder()
 		c.Net.SetLatency(way)
@@ -44,7 +45,7 @@ func TestBarrierTakesOneRoundTrip(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const way = 50 * time.Millisecond
-		c, s, ls := ledgers(t, raftgroup.Options{})
+		c, s, ls := ledgers(t, api.Options{})
 		leader := settled(t, c, s, ls)
 		c.Net.SetLatency(way)
 		time.Sleep(time.Minute)
@@ -76,7 +77,7 @@ func TestLearnerHearsOfCommitsFromItsNeighbour(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const way = 50 * time.Millisecond
-		c, s, ls := ledgers(t, raftgroup.Options{})
+		c, s, ls := ledgers(t, api.Options{})
 		leader := settled(t, c, s, ls)
 		neighbour := c.Nodes[0]
 		if neighbour == leader {
@@ -209,7 +210,7 @@ func newFaultyLeader(t *testing.T) *faultyLeader {
 		nets[cfg.Node], f.logs[cfg.Node] = &lossyNet{Network: cfg.Network}, &hookedLog{LogStore: cfg.Log}
 		cfg.Network, cfg.Log = nets[cfg.Node], f.logs[cfg.Node]
 	}
-	f.Born(f.s, 3, raftgroup.Options{})
+	f.Born(f.s, 3, api.Options{})
 	f.leader = settled(t, f.Cluster, f.s, []*ledger{newLedger(t).subscribe(f.Nodes[0], f.s)})
 	f.others = slices.DeleteFunc(slices.Clone(f.Nodes), func(n *rig.Node) bool { return n == f.leader })
 	f.l, f.net = newLedger(t).subscribe(f.leader, f.s), nets[f.leader.ID]
@@ -220,7 +221,7 @@ func newFaultyLeader(t *testing.T) *faultyLeader {
 	return f
 }
 
-func (f *faultyLeader) status(n *rig.Node) raftgroup.GroupStatus {
+func (f *faultyLeader) status(n *rig.Node) api.GroupStatus {
 	g, _ := n.Host.Group(f.s)
 	return g.Status()
 }
@@ -241,7 +242,7 @@ func (f *faultyLeader) proposeOnOneDisk(t *testing.T, at *rig.Node) {
 
 // hookedLog is a log store with a hook in place of its writes.
 type hookedLog struct {
-	raftgroup.LogStore
+	api.LogStore
 	hook atomic.Pointer[func(done func(error))]
 }
 
@@ -257,11 +258,11 @@ func (l *hookedLog) Submit(updates []wal.Update, done func(error)) {
 
 // lossyNet loses messages without a word, and all that go to one node.
 type lossyNet struct {
-	raftgroup.Network
+	api.Network
 	loses atomic.Pointer[id.Node]
 }
 
-func (n *lossyNet) Send(to id.Node, m raftgroup.Message) error {
+func (n *lossyNet) Send(to id.Node, m api.Message) error {
 	if lost := n.loses.Load(); lost == nil || *lost != to {
 		_ = n.Network.Send(to, m)
 	}

@@ -9,12 +9,13 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
 // slowLog answers each update later, in order, as a disk with slow syncs does.
 type slowLog struct {
-	raftgroup.LogStore
+	api.LogStore
 	delay atomic.Int64 // nanoseconds
 	queue chan slowAnswer
 }
@@ -25,7 +26,7 @@ type slowAnswer struct {
 	done func(error)
 }
 
-func newSlowLog(l raftgroup.LogStore) *slowLog {
+func newSlowLog(l api.LogStore) *slowLog {
 	s := &slowLog{LogStore: l, queue: make(chan slowAnswer, 1<<10)}
 	go func() {
 		for a := range s.queue {
@@ -67,9 +68,9 @@ func killedOnSlowDisks(t *testing.T, seed uint64) {
 			close(l.queue)
 		}
 	}()
-	s := c.Born(rig.Structure(1), 5, raftgroup.Options{Voters: 5})
+	s := c.Born(rig.Structure(1), 5, api.Options{Voters: 5})
 	_, others := awaitLeader(c, s)
-	j := subscribe(t, others[0], raftgroup.SubscriptionConfig{Structure: s})
+	j := subscribe(t, others[0], api.SubscriptionConfig{Structure: s})
 	j.sub.Propose() <- []byte("before")
 	c.Wait(time.Minute, "the first commit", func() bool { return j.count() == 1 })
 	time.Sleep(3*time.Second + time.Duration(seed)*7*time.Millisecond)

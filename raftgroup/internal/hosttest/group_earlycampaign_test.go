@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // refuse has a node see its connection with another one break, and the next one
@@ -75,9 +76,9 @@ func (k kill) run(t *testing.T, seed uint64) (took time.Duration) {
 		if !k.quiet {
 			c.Tune = func(cfg *raftgroup.Config) { cfg.QuietAfter = -1 }
 		}
-		s := c.Born(rig.Structure(1), k.nodes, raftgroup.Options{Voters: uint32(k.nodes)})
+		s := c.Born(rig.Structure(1), k.nodes, api.Options{Voters: uint32(k.nodes)})
 		leader, others := awaitLeader(c, s)
-		j := subscribe(t, others[0], raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, others[0], api.SubscriptionConfig{Structure: s})
 		if k.askedBefore {
 			c.Net.Cut(leader.ID, others[0].ID)
 			time.Sleep(3 * time.Second) // longer than an election time-out
@@ -91,7 +92,7 @@ func (k kill) run(t *testing.T, seed uint64) (took time.Duration) {
 		time.Sleep(time.Duration(seed) * 7 * time.Millisecond) // ticks are not always as near
 		if k.lastWords {
 			c.Net.SetLatency(20 * time.Millisecond)
-			subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s}) // its session is an entry
+			subscribe(t, leader, api.SubscriptionConfig{Structure: s}) // its session is an entry
 			synctest.Wait()
 			c.Net.SetLatency(time.Millisecond)
 		}
@@ -118,12 +119,12 @@ func (k kill) run(t *testing.T, seed uint64) (took time.Duration) {
 
 // withheld is a network that keeps the messages for one node, until they are let out.
 type withheld struct {
-	raftgroup.Network
+	api.Network
 	to   atomic.Pointer[id.Node]
-	kept chan raftgroup.Message
+	kept chan api.Message
 }
 
-func (w *withheld) Send(to id.Node, m raftgroup.Message) error {
+func (w *withheld) Send(to id.Node, m api.Message) error {
 	if n := w.to.Load(); n == nil || *n != to {
 		return w.Network.Send(to, m)
 	}
@@ -140,12 +141,12 @@ func TestLastWordsToAQuietFollower(t *testing.T) {
 			c := rig.New(t, 3, 310)
 			nets := make(map[id.Node]*withheld)
 			c.Tune = func(cfg *raftgroup.Config) {
-				nets[cfg.Node] = &withheld{Network: cfg.Network, kept: make(chan raftgroup.Message, 16)}
+				nets[cfg.Node] = &withheld{Network: cfg.Network, kept: make(chan api.Message, 16)}
 				cfg.Network = nets[cfg.Node]
 			}
-			s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+			s := c.Born(rig.Structure(1), 3, api.Options{})
 			leader, others := awaitLeader(c, s)
-			j := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s})
+			j := subscribe(t, leader, api.SubscriptionConfig{Structure: s})
 			awaitQuiet(c)
 			quiet, net := others[1], nets[leader.ID]
 			net.to.Store(&quiet.ID)
@@ -169,9 +170,9 @@ func TestProposalBehindABrokenConnection(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 312)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		leader, others := awaitLeader(c, s)
-		j := subscribe(t, others[0], raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, others[0], api.SubscriptionConfig{Structure: s})
 		j.sub.Propose() <- []byte("before")
 		c.Wait(time.Minute, "the first commit", func() bool { return j.count() == 1 })
 		c.Net.Cut(others[0].ID, leader.ID)
@@ -189,14 +190,14 @@ func TestSubscribeWhileTheLeaderIsDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 330)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.QuietAfter = -1 }
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		leader, others := awaitLeader(c, s)
-		first := subscribe(t, others[0], raftgroup.SubscriptionConfig{Structure: s})
+		first := subscribe(t, others[0], api.SubscriptionConfig{Structure: s})
 		first.sub.Propose() <- []byte("before")
 		c.Wait(time.Minute, "the first commit", func() bool { return first.count() == 1 })
 		leader.Crash(330)
 		time.Sleep(500 * time.Millisecond)
-		j := subscribe(t, others[0], raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, others[0], api.SubscriptionConfig{Structure: s})
 		j.sub.Propose() <- []byte("after")
 		awaitLeader(c, s)
 		elected := time.Now()
@@ -218,9 +219,9 @@ func TestRefusedByMistake(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := rig.New(t, 3, 320)
 				c.Tune = func(cfg *raftgroup.Config) { cfg.QuietAfter = -1 }
-				s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+				s := c.Born(rig.Structure(1), 3, api.Options{})
 				leader, others := awaitLeader(c, s)
-				j := subscribe(t, others[1], raftgroup.SubscriptionConfig{Structure: s})
+				j := subscribe(t, others[1], api.SubscriptionConfig{Structure: s})
 				before := newestTerm(c, c.Nodes...)
 				sent := 0
 				for second := range 9 { // the lead follows the proposals after ten

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestHeldOnlyVoterLeadsAsSoonAsItMay(t *testing.T) {
@@ -17,7 +18,7 @@ func TestHeldOnlyVoterLeadsAsSoonAsItMay(t *testing.T) {
 		held.Store(true)
 		c := rig.New(t, 1, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.Held = held.Load }
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 1, api.Options{})
 		leads := func() bool {
 			st, _ := c.Nodes[0].Host.GroupStatus(s)
 			return st.IsLeader

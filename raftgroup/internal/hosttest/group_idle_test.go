@@ -14,17 +14,18 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 // tap lets a test see or change every message that a host sends.
 type tap struct {
-	raftgroup.Network
-	see func(*raftgroup.Message)
+	api.Network
+	see func(*api.Message)
 }
 
-func (t tap) Send(to id.Node, m raftgroup.Message) error {
+func (t tap) Send(to id.Node, m api.Message) error {
 	t.see(&m)
 	return t.Network.Send(to, m)
 }
@@ -36,13 +37,13 @@ func TestIdleTrafficDoesNotGrowWithTheGroups(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		var bytes atomic.Int64
 		c.Tune = func(cfg *raftgroup.Config) {
-			cfg.Network = tap{cfg.Network, func(m *raftgroup.Message) { bytes.Add(int64(len(m.Bytes()))) }}
+			cfg.Network = tap{cfg.Network, func(m *api.Message) { bytes.Add(int64(len(m.Bytes()))) }}
 		}
 		c.StartAll()
 		groups := uint64(0)
 		sentWith := func(total uint64) int64 {
 			for ; groups < total; groups++ {
-				c.Born(rig.Structure(groups+1), 3, raftgroup.Options{})
+				c.Born(rig.Structure(groups+1), 3, api.Options{})
 			}
 			awaitQuiet(c)
 			time.Sleep(time.Second)
@@ -64,7 +65,7 @@ func TestAuditListsGroupsForAnOlderPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 2)
 		c.Tune = func(cfg *raftgroup.Config) {
-			cfg.Network = tap{cfg.Network, func(m *raftgroup.Message) {
+			cfg.Network = tap{cfg.Network, func(m *api.Message) {
 				var pong grouppb.NodePong
 				if m.Group == (id.Group{}) && m.Payload[0] == wire.KindPong && wire.Decode(m.Payload[1:], &pong) == nil {
 					pong.Digest = 0
@@ -72,7 +73,7 @@ func TestAuditListsGroupsForAnOlderPeer(t *testing.T) {
 				}
 			}}
 		}
-		s := c.Born(rig.Structure(3), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(3), 3, api.Options{})
 		awaitQuiet(c)
 		time.Sleep(time.Second)
 		leader, others := leaderOf(c, s)
@@ -94,7 +95,7 @@ type outage struct {
 	removed                atomic.Bool // an operator has removed the node
 }
 
-func (o *outage) status() raftgroup.GroupStatus {
+func (o *outage) status() api.GroupStatus {
 	st, _ := o.leader.Host.GroupStatus(o.s)
 	return st
 }
@@ -113,7 +114,7 @@ func TestGroupQuiescesWithoutANodeThatIsDown(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]func(*testing.T, *outage){
 		"it catches up when it returns": func(t *testing.T, o *outage) {
-			j := subscribe(t, o.follower, raftgroup.SubscriptionConfig{Structure: o.s})
+			j := subscribe(t, o.follower, api.SubscriptionConfig{Structure: o.s})
 			j.propose("meanwhile", 3)
 			o.Wait(time.Second, "the commits", func() bool { return j.count() == 4 })
 			awaitQuiet(o.Cluster)
@@ -177,10 +178,10 @@ func TestGroupQuiescesWithoutANodeThatIsDown(t *testing.T) {
 				o.Tune = func(cfg *raftgroup.Config) {
 					cfg.Removed = func(id.Node) bool { return o.removed.Load() }
 				}
-				o.s = o.Born(rig.Structure(3), 3, raftgroup.Options{})
+				o.s = o.Born(rig.Structure(3), 3, api.Options{})
 				leader, others := awaitLeader(o.Cluster, o.s)
 				o.leader, o.follower, o.down = leader, others[0], others[1]
-				j := subscribe(t, o.down, raftgroup.SubscriptionConfig{Structure: o.s})
+				j := subscribe(t, o.down, api.SubscriptionConfig{Structure: o.s})
 				j.propose("before", 1)
 				o.Wait(time.Minute, "a commit", func() bool { return j.count() == 1 })
 				awaitQuiet(o.Cluster)

@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // manyGroups is three nodes of one data center. The first leads every group, and the last subscribes to each.
@@ -37,7 +38,7 @@ func newManyGroups(t *testing.T, groups int, tune func(*raftgroup.Config)) *many
 	m.Net.KeepOrder()
 	m.Net.SetLatency(time.Millisecond)
 	for i := range groups {
-		m.Born(rig.Structure(uint64(i+1)), 3, raftgroup.Options{})
+		m.Born(rig.Structure(uint64(i+1)), 3, api.Options{})
 	}
 	m.subscribeAll(groups)
 	m.writeAll(time.Minute)
@@ -49,7 +50,7 @@ func (m *manyGroups) subscribeAll(groups int) {
 	for i := range groups {
 		j := newJournal(m.T)
 		j.stops = true
-		j.subscribe(m.Nodes[2], raftgroup.SubscriptionConfig{Structure: rig.Structure(uint64(i + 1))})
+		j.subscribe(m.Nodes[2], api.SubscriptionConfig{Structure: rig.Structure(uint64(i + 1))})
 		m.journals = append(m.journals, j)
 	}
 }

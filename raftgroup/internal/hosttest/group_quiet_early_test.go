@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -108,11 +109,11 @@ func TestEarlyQuiescenceRecordsTheCommit(t *testing.T) {
 
 // interceptedNet gives each message to a function first, which reports whether it has taken the message.
 type interceptedNet struct {
-	raftgroup.Network
-	take func(next raftgroup.Network, to id.Node, m raftgroup.Message) bool
+	api.Network
+	take func(next api.Network, to id.Node, m api.Message) bool
 }
 
-func (n interceptedNet) Send(to id.Node, m raftgroup.Message) error {
+func (n interceptedNet) Send(to id.Node, m api.Message) error {
 	if n.take(n.Network, to, m) {
 		return nil
 	}
@@ -125,7 +126,7 @@ func TestLateCommitNoticeWakesNoFollower(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var delaying atomic.Bool
-		delayNotices := func(next raftgroup.Network, to id.Node, m raftgroup.Message) bool {
+		delayNotices := func(next api.Network, to id.Node, m api.Message) bool {
 			payload := m.Bytes()
 			if !delaying.Load() || payload[0] != wire.KindRaft {
 				return false
@@ -158,7 +159,7 @@ func TestIgnoredEarlyOffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ignored atomic.Int32
 		older := id.Node{15: 2}
-		dropOffers := func(_ raftgroup.Network, to id.Node, m raftgroup.Message) bool {
+		dropOffers := func(_ api.Network, to id.Node, m api.Message) bool {
 			payload := m.Bytes()
 			var q grouppb.Quiet
 			if to != older || payload[0] != wire.KindQuiet || wire.Decode(payload[1:], &q) != nil {

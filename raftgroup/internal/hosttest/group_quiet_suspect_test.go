@@ -10,7 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestSuspicionOfAWokenGroupIsOver breaks a connection while a group rests, and has a
@@ -20,9 +20,9 @@ func TestSuspicionOfAWokenGroupIsOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		leader, others := awaitLeader(c, s)
-		j := subscribe(t, others[0], raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, others[0], api.SubscriptionConfig{Structure: s})
 		j.propose("a", 1)
 		awaitQuiet(c)
 		others[0].Host.PeerDown(leader.ID)
@@ -50,7 +50,7 @@ func TestSupersededAreNotWatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		said := countTalk(c)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		awaitQuiet(c)
 		key := id.Group{Structure: s, Incarnation: id.Incarnation{Birth: 2}}
 		for _, n := range c.Nodes {
@@ -87,7 +87,7 @@ func lateWord(t *testing.T, phase, moment time.Duration) {
 	c := rig.New(t, 3, 6)
 	began := time.Now()
 	late, s, leader, others := restartedUnheard(t, c, 25)
-	other := subscribe(t, others[1], raftgroup.SubscriptionConfig{Structure: s})
+	other := subscribe(t, others[1], api.SubscriptionConfig{Structure: s})
 	time.Sleep(30 * time.Second)
 	awaitQuiet(c)
 	sessions := func() int {

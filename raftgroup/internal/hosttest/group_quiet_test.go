@@ -15,18 +15,19 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // talk counts what the groups of a rig say; what hosts say to each other is
 // counted apart.
 type talk struct {
-	raftgroup.Network
+	api.Network
 	mu     *sync.Mutex
 	groups *int
 	hosts  *int
 }
 
-func (t talk) Send(to id.Node, m raftgroup.Message) error {
+func (t talk) Send(to id.Node, m api.Message) error {
 	t.mu.Lock()
 	if m.Group == (id.Group{}) {
 		*t.hosts++
@@ -87,7 +88,7 @@ func TestQuiet(t *testing.T) {
 		c.StartAll()
 		const groups = 50
 		for i := range groups {
-			c.Born(rig.Structure(uint64(i+1)), 3, raftgroup.Options{})
+			c.Born(rig.Structure(uint64(i+1)), 3, api.Options{})
 		}
 		awaitQuiet(c)
 		g0, h0 := said()
@@ -106,7 +107,7 @@ func TestQuiet(t *testing.T) {
 		s := rig.Structure(7)
 		var js []*journal
 		for _, n := range c.Nodes {
-			js = append(js, subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}))
+			js = append(js, subscribe(t, n, api.SubscriptionConfig{Structure: s}))
 		}
 		js[0].propose("first", 1)
 		c.Wait(time.Minute, "first commit", func() bool { return js[0].count() == 1 && js[1].count() == 1 && js[2].count() == 1 })
@@ -178,8 +179,8 @@ func TestQuietLeaderGone(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c := rig.New(t, 3, 2)
-				s := c.Born(rig.Structure(3), 3, raftgroup.Options{})
-				first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+				s := c.Born(rig.Structure(3), 3, api.Options{})
+				first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 				first.propose("base", 1)
 				c.Wait(time.Minute, "a commit", func() bool { return first.count() == 1 })
 				close(first.sub.Propose())
@@ -205,7 +206,7 @@ func TestQuietLeaderGone(t *testing.T) {
 				}
 				var js []*journal
 				for i, o := range others {
-					j := subscribe(t, o, raftgroup.SubscriptionConfig{Structure: s})
+					j := subscribe(t, o, api.SubscriptionConfig{Structure: s})
 					j.propose(fmt.Sprint("after", i), 1)
 					js = append(js, j)
 				}
@@ -232,7 +233,7 @@ func TestQuietAndANewNode(t *testing.T) {
 		c.StartAll()
 		const groups = 20
 		for i := range groups {
-			c.Born(rig.Structure(uint64(i+1)), 1, raftgroup.Options{Voters: 3})
+			c.Born(rig.Structure(uint64(i+1)), 1, api.Options{Voters: 3})
 		}
 		awaitQuiet(c)
 		for range 2 {
@@ -254,15 +255,15 @@ func TestQuietAndANewNode(t *testing.T) {
 func quietWithLearner(t *testing.T) (c *rig.Cluster, s id.Structure, first, late *journal) {
 	t.Helper()
 	c = rig.New(t, 4, 5)
-	s = c.Born(rig.Structure(3), 3, raftgroup.Options{})
-	first = subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+	s = c.Born(rig.Structure(3), 3, api.Options{})
+	first = subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 	first.propose("base", 1)
 	c.Wait(time.Minute, "a commit", func() bool { return first.count() == 1 })
 	fourth := c.Nodes[3]
 	if err := fourth.Host.Join(s, c.Nodes[0].ID); err != nil {
 		t.Fatal(err)
 	}
-	late = subscribe(t, fourth, raftgroup.SubscriptionConfig{Structure: s})
+	late = subscribe(t, fourth, api.SubscriptionConfig{Structure: s})
 	c.Wait(time.Minute, "it at the learner", func() bool { return late.count() == 1 })
 	awaitQuiet(c)
 	return c, s, first, late
@@ -312,11 +313,11 @@ func TestLearnerWakesWithALeader(t *testing.T) {
 // lateGossip is a directory to which it takes a while until it hears that a node
 // runs another process.
 type lateGossip struct {
-	raftgroup.Directory
-	late *atomic.Pointer[raftgroup.Node] // as which its node is shown; nil: as it is
+	api.Directory
+	late *atomic.Pointer[api.Node] // as which its node is shown; nil: as it is
 }
 
-func (d lateGossip) Nodes() []raftgroup.Node {
+func (d lateGossip) Nodes() []api.Node {
 	nodes := d.Directory.Nodes()
 	if late := d.late.Load(); late != nil {
 		for i := range nodes {
@@ -355,18 +356,18 @@ func TestQuietAndALateWord(t *testing.T) {
 // restartedUnheard begins a structure with a subscription on one node, and starts
 // that node's process again once all are quiet. Gossip goes on to tell of the old
 // one, until late is nil; others are all but the leader, that node first.
-func restartedUnheard(t *testing.T, c *rig.Cluster, snapshotEntries uint64) (late *atomic.Pointer[raftgroup.Node], s id.Structure, leader *rig.Node, others []*rig.Node) {
+func restartedUnheard(t *testing.T, c *rig.Cluster, snapshotEntries uint64) (late *atomic.Pointer[api.Node], s id.Structure, leader *rig.Node, others []*rig.Node) {
 	t.Helper()
-	late = new(atomic.Pointer[raftgroup.Node])
+	late = new(atomic.Pointer[api.Node])
 	c.Tune = func(cfg *raftgroup.Config) {
 		cfg.Directory, cfg.CompactionTail = lateGossip{cfg.Directory, late}, 1
 	}
 	c.StartAll()
 	s = rig.Structure(3)
-	c.Born(s, 3, raftgroup.Options{SnapshotEntries: snapshotEntries})
+	c.Born(s, 3, api.Options{SnapshotEntries: snapshotEntries})
 	leader, others = awaitLeader(c, s)
 	gone := others[0]
-	j := subscribe(t, gone, raftgroup.SubscriptionConfig{Structure: s})
+	j := subscribe(t, gone, api.SubscriptionConfig{Structure: s})
 	for i := range 30 {
 		j.sub.Propose() <- fmt.Appendf(nil, "%d", i)
 		time.Sleep(100 * time.Millisecond)
@@ -379,7 +380,7 @@ func restartedUnheard(t *testing.T, c *rig.Cluster, snapshotEntries uint64) (lat
 	if g, _ := leader.Host.Group(s); g.Status().Sessions != 1 {
 		t.Fatalf("%d sessions", g.Status().Sessions)
 	}
-	late.Store(&raftgroup.Node{ID: gone.ID, Incarnation: gone.Incarnation})
+	late.Store(&api.Node{ID: gone.ID, Incarnation: gone.Incarnation})
 	for _, o := range c.Nodes { // its last words would close the session
 		c.Net.Cut(gone.ID, o.ID)
 	}

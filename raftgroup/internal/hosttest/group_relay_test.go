@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // traffic counts the bytes of messages that come to a node, by their senders.
@@ -22,7 +23,7 @@ type traffic struct {
 	bytes map[id.Node]int
 }
 
-func (c *traffic) HandleMessage(from id.Node, m raftgroup.Message) {
+func (c *traffic) HandleMessage(from id.Node, m api.Message) {
 	c.mu.Lock()
 	c.bytes[from] += len(m.Bytes())
 	c.mu.Unlock()
@@ -63,7 +64,7 @@ func TestEntriesCrossOnce(t *testing.T) {
 		counts := countTraffic(c)
 		c.StartAll()
 		c.Net.KeepOrder() // messages that overtake one another are gaps
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		leader := -1
 		c.Wait(time.Minute, "a leader", func() bool {
 			leader = slices.IndexFunc(c.Nodes, func(n *rig.Node) bool { return leads(n, s) })
@@ -75,11 +76,11 @@ func TestEntriesCrossOnce(t *testing.T) {
 		if voter.DataCenter != learner.DataCenter {
 			t.Fatalf("%s and %s are to be neighbours", voter.DataCenter, learner.DataCenter)
 		}
-		j := subscribe(t, at, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, at, api.SubscriptionConfig{Structure: s})
 		if err := learner.Host.Join(s, at.ID); err != nil {
 			t.Fatal(err)
 		}
-		far := subscribe(t, learner, raftgroup.SubscriptionConfig{Structure: s})
+		far := subscribe(t, learner, api.SubscriptionConfig{Structure: s})
 		const size, many = 1000, 200
 		sent := 0
 		send := func(what string) {
@@ -133,7 +134,7 @@ func TestManyLearnersBehindRelays(t *testing.T) {
 		}
 		counts := countTraffic(c)
 		c.Net.KeepOrder()
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		leader := c.Nodes[0]
 		for _, n := range c.Nodes[3:] {
 			if err := n.Host.Join(s, leader.ID); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // distantGroup is a group whose voters are about 60 ms apart, with a subscriber on the last follower.
@@ -33,11 +34,11 @@ func withDistantGroup(t *testing.T, voters int, tune func(*raftgroup.Config), te
 				cfg.Distant = func(id.Node) bool { return true }
 				tune(cfg)
 			}
-			s := g.Born(rig.Structure(1), voters, raftgroup.Options{Voters: uint32(voters)})
+			s := g.Born(rig.Structure(1), voters, api.Options{Voters: uint32(voters)})
 			g.Net.KeepOrder()
 			g.Net.SetLatency(20 * time.Millisecond)
 			g.leader, g.others = awaitLeader(g.Cluster, s)
-			g.journal = subscribe(t, g.others[len(g.others)-1], raftgroup.SubscriptionConfig{Structure: s})
+			g.journal = subscribe(t, g.others[len(g.others)-1], api.SubscriptionConfig{Structure: s})
 			g.commitWithin(time.Minute)
 			time.Sleep(8*time.Second + time.Duration(seed)*23*time.Millisecond) // virtual time
 			g.term = newestTerm(g.Cluster, g.Nodes...)

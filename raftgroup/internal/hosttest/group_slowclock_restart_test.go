@@ -7,6 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // longestPause has leaders pause for two seconds between heartbeats, as among thousands of active groups.
@@ -20,7 +21,7 @@ func TestRestartedLeaderDoesNotRenewItsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 11)
 		c.Tune = longestPause
-		leader, _ := awaitLeader(c, c.Born(rig.Structure(7), 3, raftgroup.Options{}))
+		leader, _ := awaitLeader(c, c.Born(rig.Structure(7), 3, api.Options{}))
 		others := but(c, leader)
 		others[1].Stop()
 		time.Sleep(20 * time.Second) // virtual: the pause grows to its limit

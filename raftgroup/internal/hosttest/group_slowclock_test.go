@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -37,15 +38,15 @@ func slowClocks(t *testing.T, pause int, deaf bool, soon time.Duration) {
 		c := rig.New(t, 3, 11)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.SlowClockThreshold, cfg.SlowClockPause = 1, pause }
 		c.Net.SetLatency(5 * time.Millisecond)
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(7), 3, api.Options{})
 		var js []*journal
 		for _, n := range c.Nodes {
-			js = append(js, subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}))
+			js = append(js, subscribe(t, n, api.SubscriptionConfig{Structure: s}))
 		}
-		status := func(n *rig.Node) raftgroup.GroupStatus {
+		status := func(n *rig.Node) api.GroupStatus {
 			g, ok := n.Host.Group(s)
 			if !ok {
-				return raftgroup.GroupStatus{}
+				return api.GroupStatus{}
 			}
 			return g.Status()
 		}
@@ -110,11 +111,11 @@ func TestPausingLeaderKnowsWhoIsSilent(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := rig.New(t, 4, 11)
 			c.Tune = slowest
-			s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+			s := c.Born(rig.Structure(7), 3, api.Options{})
 			leader, _ := awaitLeader(c, s)
 			others := but(c, leader) // the learner's node is the last
-			j := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s})
-			learner := subscribe(t, c.Nodes[3], raftgroup.SubscriptionConfig{Structure: s})
+			j := subscribe(t, leader, api.SubscriptionConfig{Structure: s})
+			learner := subscribe(t, c.Nodes[3], api.SubscriptionConfig{Structure: s})
 			j.propose("a", 1)
 			c.Wait(time.Minute, "a change at the learner", func() bool { return learner.count() == 1 })
 			time.Sleep(time.Duration(20+wait) * time.Second)
@@ -147,7 +148,7 @@ func TestPauseOnAStarvedNode(t *testing.T) {
 				cfg.TickInterval, cfg.Clock = 500*time.Millisecond, fastClock{time.Now()}
 			}
 		}
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(7), 3, api.Options{})
 		awaitLeader(c, s)
 		time.Sleep(time.Minute)
 		if st := c.Nodes[0].Host.Groups()[0]; !st.IsLeader || st.Term != 1 {
@@ -172,11 +173,11 @@ func (c *census) take() map[raftpb.MessageType]int {
 }
 
 type countedNet struct {
-	raftgroup.Network
+	api.Network
 	*census
 }
 
-func (n countedNet) Send(to id.Node, m raftgroup.Message) error {
+func (n countedNet) Send(to id.Node, m api.Message) error {
 	if b := m.Bytes(); b[0] == wire.KindRaft {
 		rm, err := raftcodec.Decode(b[1:])
 		if err != nil {
@@ -204,9 +205,9 @@ func TestBusyGroupAmongThousands(t *testing.T) {
 			slowest(cfg)
 			cfg.SlowClockPause, cfg.Network = 20, countedNet{cfg.Network, messages}
 		}
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(7), 3, api.Options{})
 		leader, _ := awaitLeader(c, s)
-		j := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, leader, api.SubscriptionConfig{Structure: s})
 		c.Net.KeepOrder()
 		c.Net.SetLatency(250 * time.Millisecond)
 		changes := func(n int, apart time.Duration) map[raftpb.MessageType]int {
@@ -237,7 +238,7 @@ func TestPauseEndsForWhoComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 11)
 		c.Tune = func(cfg *raftgroup.Config) { slowest(cfg); cfg.SlowClockPause = 20 }
-		leader, _ := awaitLeader(c, c.Born(rig.Structure(7), 3, raftgroup.Options{}))
+		leader, _ := awaitLeader(c, c.Born(rig.Structure(7), 3, api.Options{}))
 		follower := but(c, leader)[0]
 		for range 3 {
 			time.Sleep(10500 * time.Millisecond) // virtual: to another moment of a pause

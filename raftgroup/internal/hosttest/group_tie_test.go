@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Only the third of five voters reaches a majority, and it needs the second. Raft keeps a timeout for the whole term,
@@ -25,7 +26,7 @@ func TestVoterThatCannotWinYieldsATie(t *testing.T) {
 		c.Net.KeepOrder()
 		c.StartAll()
 		for i := range uint64(groups) {
-			c.Born(rig.Structure(i+1), 5, raftgroup.Options{})
+			c.Born(rig.Structure(i+1), 5, api.Options{})
 		}
 		leadsAll := func(n *rig.Node) bool {
 			for i := range uint64(groups) {

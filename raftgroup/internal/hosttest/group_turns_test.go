@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // On crowded nodes, proposals and commit notices wait for their group's turn, and never for a tick.
@@ -19,9 +20,9 @@ func TestCrowdedNodesDeliverWithoutTicks(t *testing.T) {
 		c.Net.KeepOrder()
 		groups := make([][]*journal, 16)
 		for i := range groups {
-			s := c.Born(rig.Structure(uint64(i+1)), 3, raftgroup.Options{})
+			s := c.Born(rig.Structure(uint64(i+1)), 3, api.Options{})
 			for _, n := range c.Nodes {
-				groups[i] = append(groups[i], subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}))
+				groups[i] = append(groups[i], subscribe(t, n, api.SubscriptionConfig{Structure: s}))
 			}
 		}
 		for round := range 10 {

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestElectionOnSlowDisks: the candidate's write and then the voters' take longer than any election time-out.
@@ -32,7 +33,7 @@ func electOnSlowDisks(t *testing.T, sync time.Duration, slow []int) {
 		l := &pacedLog{LogStore: cfg.Log, rate: 1 << 30}
 		cfg.Log, logs[cfg.Node] = l, l
 	}
-	s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+	s := c.Born(rig.Structure(7), 3, api.Options{})
 	first, others := awaitLeader(c, s)
 	time.Sleep(time.Second) // all have written the leader's first entry
 	for _, i := range slow {

@@ -8,19 +8,20 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // behindALine starts three voters, of which the first one leads. What is sent to one of them takes a line.
-func behindALine(t *testing.T, l *slowLine, to int) (*rig.Cluster, raftgroup.SubscriptionConfig) {
+func behindALine(t *testing.T, l *slowLine, to int) (*rig.Cluster, api.SubscriptionConfig) {
 	c := rig.New(t, 3, 1)
 	c.Net.KeepOrder()
 	l.to = c.Nodes[to].ID
 	c.Tune = func(cfg *raftgroup.Config) { cfg.Network = slowLineNet{cfg.Network, l} }
-	s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+	s := c.Born(rig.Structure(9), 3, api.Options{})
 	if leader, _ := awaitLeader(c, s); leader != c.Nodes[0] {
 		t.Fatal("another node leads")
 	}
-	return c, raftgroup.SubscriptionConfig{Structure: s}
+	return c, api.SubscriptionConfig{Structure: s}
 }
 
 // TestLargeChangeMeetsAFullQueue: two subscriptions forward one each, and the queue takes one. The other

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // fleet is a structure with a voter in each of three data centers, led in the first, and learners in the second.
@@ -23,7 +24,7 @@ type fleet struct {
 	counts    map[id.Node]*traffic
 }
 
-func newFleet(t *testing.T, learners int, opt raftgroup.Options) *fleet {
+func newFleet(t *testing.T, learners int, opt api.Options) *fleet {
 	f := &fleet{Cluster: rig.New(t, 3, 1)}
 	for range learners {
 		f.learners = append(f.learners, f.Add("dc2"))
@@ -63,7 +64,7 @@ func (f *fleet) direct(l *ledger, many int, pause time.Duration) float64 {
 func TestRelayThatIsCutOff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3, raftgroup.Options{})
+		f := newFleet(t, 3, api.Options{})
 		l := newLedger(t).subscribe(f.leader, f.structure)
 		f.Net.Cut(f.leader.ID, f.Nodes[1].ID)
 		f.direct(l, 60, time.Second)
@@ -79,7 +80,7 @@ func TestReadsOfLearnersSpareTheOthers(t *testing.T) {
 	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 2, raftgroup.Options{})
+		f := newFleet(t, 2, api.Options{})
 		reader, other := newLedger(t).subscribe(f.learners[0], f.structure), f.counts[f.learners[1].ID]
 		read := func(n int) {
 			for range n {
@@ -102,7 +103,7 @@ func TestReadsOfLearnersSpareTheOthers(t *testing.T) {
 func TestLearnersWakeNoLearners(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 2, raftgroup.Options{})
+		f := newFleet(t, 2, api.Options{})
 		one, other := f.learners[0], f.learners[1]
 		newLedger(t).subscribe(one, f.structure) // else they are about to be removed, and nobody rests
 		newLedger(t).subscribe(other, f.structure)
@@ -124,10 +125,10 @@ func TestSilentLearnersMakeNoSnapshots(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const due = 50
-		f := newFleet(t, 4, raftgroup.Options{SnapshotEntries: due})
+		f := newFleet(t, 4, api.Options{SnapshotEntries: due})
 		var last *journal
 		for i, n := range f.learners {
-			last = subscribe(t, n, raftgroup.SubscriptionConfig{Structure: f.structure})
+			last = subscribe(t, n, api.SubscriptionConfig{Structure: f.structure})
 			f.Wait(time.Minute, "its session", func() bool { return f.leader.Host.Groups()[0].Sessions == i+1 })
 		}
 		for _, n := range f.learners[:3] {

@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestHerdJoins: more nodes subscribe at the same moment than a group keeps ReplicaIDs open for. They
@@ -29,13 +30,13 @@ func TestHerdJoins(t *testing.T) {
 		const herd = 80
 		c := rig.New(t, 3+herd, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.Logger = slog.New(slog.DiscardHandler) }
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
-		group := func() raftgroup.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
+		s := c.Born(rig.Structure(9), 3, api.Options{})
+		group := func() api.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
 		c.Wait(time.Minute, "a leader", func() bool { return group().IsLeader })
 		c.Net.SetLatency(30 * time.Millisecond)
 		began := time.Now()
 		for _, n := range c.Nodes[3:] {
-			subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+			subscribe(t, n, api.SubscriptionConfig{Structure: s, Join: true})
 		}
 		c.Wait(10*time.Minute, "all of them", func() bool { return len(group().Learners) == herd })
 		if last, took := slices.Max(slices.Collect(maps.Keys(group().Learners))), time.Since(began); last != 3+herd || took > 30*time.Second {
@@ -55,7 +56,7 @@ func TestJoinBesideAFullTable(t *testing.T) {
 			const open = 64
 			ask := func(i int) uint64 { // as a joiner does whose snapshot never comes
 				replica, err := askToJoin(f.Nodes[0].Host, f.structure, [16]byte{1, byte(i)})
-				if err != nil && !errors.Is(err, raftgroup.ErrBusy) {
+				if err != nil && !errors.Is(err, api.ErrBusy) {
 					t.Fatal(err)
 				}
 				return replica
@@ -92,7 +93,7 @@ func TestHerdComesBackRemoved(t *testing.T) {
 		c := rig.New(t, herd+1, 1)
 		c.StartAll()
 		away, stays, s := c.Nodes[:herd], c.Nodes[herd], rig.Structure(9)
-		genesis := c.Genesis(s, 1, raftgroup.Options{Voters: 1, PinnedDataCenters: []string{stays.DataCenter}})
+		genesis := c.Genesis(s, 1, api.Options{Voters: 1, PinnedDataCenters: []string{stays.DataCenter}})
 		genesis.Members[1] = stays.ID
 		if err := stays.Host.Prepare(genesis); err != nil {
 			t.Fatal(err)
@@ -107,7 +108,7 @@ func TestHerdComesBackRemoved(t *testing.T) {
 		for _, n := range away {
 			j := newJournal(t)
 			j.stops = true
-			j.subscribe(n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+			j.subscribe(n, api.SubscriptionConfig{Structure: s, Join: true})
 		}
 		learners(herd)
 		c.Wait(time.Minute, "that they know it", func() bool {
@@ -119,7 +120,7 @@ func TestHerdComesBackRemoved(t *testing.T) {
 		learners(0)
 		for _, n := range away {
 			n.Start()
-			subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+			subscribe(t, n, api.SubscriptionConfig{Structure: s, Join: true})
 		}
 		learners(herd)
 	})
@@ -138,7 +139,7 @@ func TestBusyHolderHasNotLostItsSnapshot(t *testing.T) {
 		busy.Store(true)
 		f.net.onFetch(func(ctx context.Context, to id.Node, req grouppb.FetchRequest) (io.ReadCloser, error) {
 			if busy.Load() {
-				return io.NopCloser(iotest.ErrReader(raftgroup.ErrBusy)), nil
+				return io.NopCloser(iotest.ErrReader(api.ErrBusy)), nil
 			}
 			return f.net.open(ctx, t, to, req)
 		})

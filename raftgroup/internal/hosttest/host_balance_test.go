@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -23,7 +24,7 @@ const balancedGroups = 24
 // growingCluster has idle groups on three nodes, and three more nodes that have not started.
 type growingCluster struct{ *rig.Cluster }
 
-func newGrowingCluster(t *testing.T, centers int, opt raftgroup.Options) growingCluster {
+func newGrowingCluster(t *testing.T, centers int, opt api.Options) growingCluster {
 	c := growingCluster{rig.New(t, 0, 1)}
 	c.Tune = func(cfg *raftgroup.Config) { cfg.Logger, cfg.ReplaceAfter = slog.New(slog.DiscardHandler), time.Hour }
 	for i := range 6 {
@@ -63,7 +64,7 @@ func (c growingCluster) settled() func() bool {
 }
 
 // count returns, by node, how many replicas match.
-func (c growingCluster) count(match func(*raftgroup.GroupStatus) bool) []int {
+func (c growingCluster) count(match func(*api.GroupStatus) bool) []int {
 	counts := make([]int, len(c.Nodes))
 	for i, n := range c.Nodes {
 		for st := range n.Host.Statuses() {
@@ -76,7 +77,7 @@ func (c growingCluster) count(match func(*raftgroup.GroupStatus) bool) []int {
 }
 
 // watch fails if a replica matches at any tick within d of virtual time.
-func (c growingCluster) watch(d time.Duration, what string, match func(*raftgroup.GroupStatus) bool) {
+func (c growingCluster) watch(d time.Duration, what string, match func(*api.GroupStatus) bool) {
 	c.T.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		synctest.Wait()
@@ -92,21 +93,21 @@ func TestBalanceIdleGroups(t *testing.T) {
 	for _, tc := range []struct{ centers, voters int }{{1, 3}, {3, 3}, {1, 1}} {
 		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newGrowingCluster(t, tc.centers, raftgroup.Options{Voters: uint32(tc.voters)})
+				c := newGrowingCluster(t, tc.centers, api.Options{Voters: uint32(tc.voters)})
 				c.grow()
-				c.watch(25*time.Second, "a move just after the start", func(st *raftgroup.GroupStatus) bool { return len(st.Learners) > 0 })
-				c.watch(time.Minute, "a voter is missing, or an election is needed", func(st *raftgroup.GroupStatus) bool {
+				c.watch(25*time.Second, "a move just after the start", func(st *api.GroupStatus) bool { return len(st.Learners) > 0 })
+				c.watch(time.Minute, "a voter is missing, or an election is needed", func(st *api.GroupStatus) bool {
 					return st.Voter && (len(st.Voters) != tc.voters || st.Leader == 0)
 				})
 				c.Wait(5*time.Minute, "the end of the moves", c.settled())
-				leaders := c.count(func(st *raftgroup.GroupStatus) bool { return st.IsLeader })
-				replicas := c.count(func(*raftgroup.GroupStatus) bool { return true })
+				leaders := c.count(func(st *api.GroupStatus) bool { return st.IsLeader })
+				replicas := c.count(func(*api.GroupStatus) bool { return true })
 				for i := range c.Nodes {
 					if limit := balancedGroups*tc.voters/6 + 3; replicas[i] > limit || leaders[i] > balancedGroups*tc.centers/6+4 || c.moves() == 0 {
 						t.Fatalf("leaders %v and replicas %v after %d moves", leaders, replicas, c.moves())
 					}
 				}
-				c.watch(40*time.Second, "a group is active", func(st *raftgroup.GroupStatus) bool { return !st.Quiet })
+				c.watch(40*time.Second, "a group is active", func(st *api.GroupStatus) bool { return !st.Quiet })
 			})
 		})
 	}
@@ -155,10 +156,10 @@ func TestBalancePauses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newGrowingCluster(t, 1, raftgroup.Options{Voters: 3})
+				c := newGrowingCluster(t, 1, api.Options{Voters: 3})
 				c.grow()
 				remedy := disturb(c)
-				c.watch(80*time.Second, "a move", func(st *raftgroup.GroupStatus) bool { return len(st.Learners) > 0 || c.moves() > 0 })
+				c.watch(80*time.Second, "a move", func(st *api.GroupStatus) bool { return len(st.Learners) > 0 || c.moves() > 0 })
 				remedy()
 				c.Wait(2*time.Minute, "a move", func() bool { return c.moves() > 0 })
 			})
@@ -173,7 +174,7 @@ func TestBalanceWithProposers(t *testing.T) {
 	for _, centers := range []int{1, 3} {
 		t.Run(fmt.Sprint(centers, " data centers"), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newGrowingCluster(t, centers, raftgroup.Options{Voters: 3})
+				c := newGrowingCluster(t, centers, api.Options{Voters: 3})
 				c.Net.KeepOrder()
 				c.Net.SetLatency(10 * time.Millisecond)
 				c.grow()
@@ -185,8 +186,8 @@ func TestBalanceWithProposers(t *testing.T) {
 					writers.Go(func() { c.write(ctx, rig.Structure(i+1)) })
 				}
 				c.Wait(5*time.Minute, "the end of the moves", c.settled())
-				leaders := c.count(func(st *raftgroup.GroupStatus) bool { return st.IsLeader })
-				voters := c.count(func(st *raftgroup.GroupStatus) bool { return st.Voter })
+				leaders := c.count(func(st *api.GroupStatus) bool { return st.IsLeader })
+				voters := c.count(func(st *api.GroupStatus) bool { return st.Voter })
 				if slices.Max(voters) > balancedGroups/2+3 || slices.Max(leaders) > balancedGroups*centers/6+3 ||
 					centers == 3 && leaders[0]+leaders[3] != balancedGroups {
 					t.Errorf("leaders %v and voters %v after %d moves", leaders, voters, c.moves())
@@ -198,7 +199,7 @@ func TestBalanceWithProposers(t *testing.T) {
 
 // write proposes from node 0 until ctx ends.
 func (c growingCluster) write(ctx context.Context, s id.Structure) {
-	sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: new(nodetest.Counter)})
+	sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: new(nodetest.Counter)})
 	if err != nil {
 		c.T.Error(err)
 		return

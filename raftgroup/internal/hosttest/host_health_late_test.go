@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -32,7 +33,7 @@ func TestHealthyBesideAnOlderLife(t *testing.T) {
 				c := rig.New(t, 3, 91)
 				c.StartAll()
 				s := rig.Structure(1)
-				g := c.Genesis(s, 3, raftgroup.Options{})
+				g := c.Genesis(s, 3, api.Options{})
 				for _, n := range c.Nodes {
 					if err := n.Host.Prepare(g); err != nil {
 						t.Fatal(err)
@@ -73,7 +74,7 @@ type holder struct {
 	kept []func()
 }
 
-func (h *holder) HandleMessage(from id.Node, m raftgroup.Message) {
+func (h *holder) HandleMessage(from id.Node, m api.Message) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.on {
@@ -110,10 +111,10 @@ func TestUnhealthyAfterAStall(t *testing.T) {
 			holders[n.ID] = &holder{Handler: n.Host}
 			return holders[n.ID]
 		}
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		time.Sleep(5 * time.Second)
 		leader, others := leaderOf(c, s)
-		j := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, leader, api.SubscriptionConfig{Structure: s})
 		j.propose("a", 10)
 		c.Wait(time.Minute, "first", func() bool { return j.count() == 10 })
 		time.Sleep(time.Second)
@@ -182,7 +183,7 @@ func TestUnhealthyBesideANodeThatSaysNothingOfItsDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 94)
 		withDeaf(c, c.Nodes[2])
-		c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		c.Born(rig.Structure(1), 3, api.Options{})
 		defer c.StopAll()
 		awaitQuiet(c)
 		for _, patience := range []time.Duration{2 * time.Second, 20 * time.Second} {
@@ -221,7 +222,7 @@ func TestUnhealthyBesideAVoterOutOfReach(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 95)
-		c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		c.Born(rig.Structure(1), 3, api.Options{})
 		defer c.StopAll()
 		awaitQuiet(c)
 		c.Net.Cut(c.Nodes[1].ID, c.Nodes[2].ID)
@@ -233,12 +234,12 @@ func TestUnhealthyBesideAVoterOutOfReach(t *testing.T) {
 
 // blindTo is a directory that does not list a node, as after a restart.
 type blindTo struct {
-	raftgroup.Directory
+	api.Directory
 	node id.Node
 }
 
-func (d blindTo) Nodes() []raftgroup.Node {
-	return slices.DeleteFunc(d.Directory.Nodes(), func(n raftgroup.Node) bool { return n.ID == d.node })
+func (d blindTo) Nodes() []api.Node {
+	return slices.DeleteFunc(d.Directory.Nodes(), func(n api.Node) bool { return n.ID == d.node })
 }
 
 // TestUnhealthyBesideAVoterOutOfSight: its disk is full, which its leader does not notice, and the gossip of
@@ -253,7 +254,7 @@ func TestUnhealthyBesideAVoterOutOfSight(t *testing.T) {
 			}
 		}
 		disk := withFaultyLog(c, c.Nodes[2])
-		c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		c.Born(rig.Structure(1), 3, api.Options{})
 		awaitQuiet(c)
 		disk.refuse(wal.ErrDiskFull)
 		if why := lacks(t, c.Nodes[1], 10*time.Second); !strings.Contains(why, c.Nodes[2].ID.String()) {
@@ -278,7 +279,7 @@ func TestUnhealthyBesideADiskThatTakesNothing(t *testing.T) {
 					c.Tune = func(cfg *raftgroup.Config) { cfg.QuietAfter = -1 }
 				}
 				disk := withFaultyLog(c, c.Nodes[2])
-				c.Born(rig.Structure(1), test.voters, raftgroup.Options{Voters: uint32(test.voters)})
+				c.Born(rig.Structure(1), test.voters, api.Options{Voters: uint32(test.voters)})
 				defer c.StopAll()
 				time.Sleep(10 * time.Second) // it rests by now, if it may
 				if test.hangs {
@@ -301,7 +302,7 @@ func TestUnhealthyBesideADiskThatTakesNothing(t *testing.T) {
 // bornOn starts a structure with its voters on some of the nodes, which run.
 func bornOn(t *testing.T, c *rig.Cluster, s id.Structure, nodes ...int) {
 	t.Helper()
-	g := c.Genesis(s, 0, raftgroup.Options{Voters: uint32(len(nodes))})
+	g := c.Genesis(s, 0, api.Options{Voters: uint32(len(nodes))})
 	for i, n := range nodes {
 		g.Members[id.Replica(i+1)] = c.Nodes[n].ID
 	}

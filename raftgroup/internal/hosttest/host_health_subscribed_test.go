@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestHealthyWhenSubscribedAgain restarts a node whose program had a subscription. Its
@@ -22,9 +23,9 @@ func TestHealthyWhenSubscribedAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 91)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		n := c.Nodes[2]
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		j.propose("x", 1000) // more than a commit channel holds
 		c.Wait(time.Minute, "commits", func() bool { return j.count() == 1000 })
 		n.Stop()
@@ -38,7 +39,7 @@ func TestHealthyWhenSubscribedAgain(t *testing.T) {
 		j = newJournal(t)
 		gate := make(chan struct{})
 		j.gate = gate
-		j.subscribe(n, raftgroup.SubscriptionConfig{Structure: s})
+		j.subscribe(n, api.SubscriptionConfig{Structure: s})
 		if why := lacks(t, n, 3*time.Minute); !strings.Contains(why, "has not caught up") {
 			t.Errorf("with a subscription that has taken nothing: %q", why)
 		}
@@ -58,9 +59,9 @@ func TestHealthyWithoutTheSubscriptionsOfOld(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 92)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		n := c.Nodes[2]
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		j.propose("x", 1)
 		c.Wait(time.Minute, "a commit", func() bool { return j.count() == 1 })
 		n.Stop()
@@ -81,12 +82,12 @@ func TestHealthyWithAConsumerThatStalls(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 93)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
-		sub, err := c.Nodes[2].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) { return nil, nil }})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
+		sub, err := c.Nodes[2].Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) { return nil, nil }})
 		if err != nil {
 			t.Fatal(err)
 		}
-		other := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		other := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		sub.Propose() <- []byte("first")
 		c.Wait(time.Minute, "it has begun", func() bool { return other.count() == 1 })
 		other.propose("x", 1000)
@@ -106,8 +107,8 @@ func TestUnhealthyWithAStateMachineThatPanicked(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 94)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		j.propose("x", 10)
 		c.Wait(time.Minute, "commits", func() bool { return j.count() == 10 })
 		bad := newLedger(t)
@@ -132,9 +133,9 @@ func TestUnhealthyAfterALongRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 93)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.ReplaceAfter = 3 * time.Minute }
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		n := c.Nodes[2]
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		j.propose("x", 1)
 		c.Wait(time.Minute, "a commit", func() bool { return j.count() == 1 })
 		n.Stop()
@@ -169,16 +170,16 @@ func TestUnhealthyWhileJoiningAgain(t *testing.T) {
 		c := rig.New(t, 4, 94)
 		var off atomic.Bool
 		c.Wrap = func(n *rig.Node) rig.Handler { return noStreams{n.Host, &off} }
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{SnapshotEntries: 10})
-		n, group := c.Nodes[3], func() raftgroup.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
-		subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s}).propose("x", 20)
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		s := c.Born(rig.Structure(1), 3, api.Options{SnapshotEntries: 10})
+		n, group := c.Nodes[3], func() api.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
+		subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s}).propose("x", 20)
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s, Join: true})
 		c.Wait(time.Minute, "commits", func() bool { return j.count() == 20 && group().Snapshot.Index > 0 && len(group().Learners) == 1 })
 		n.Stop()
 		c.Wait(5*time.Minute, "its removal", func() bool { return len(group().Learners) == 0 })
 		off.Store(true)
 		n.Start()
-		j = subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		j = subscribe(t, n, api.SubscriptionConfig{Structure: s, Join: true})
 		if why := lacks(t, n, 20*time.Second); !strings.Contains(why, "waits here for a replica") {
 			t.Errorf("without a replica: %q", why)
 		}

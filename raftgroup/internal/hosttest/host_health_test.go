@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // lacks is what a node says that its groups lack, after it has waited for a while; "": nothing.
@@ -41,10 +42,10 @@ func TestAwaitHealthy(t *testing.T) {
 		var all []id.Structure
 		for i := range uint64(6) {
 			all = append(all, rig.Structure(i+1))
-			c.Born(all[i], 3, raftgroup.Options{})
+			c.Born(all[i], 3, api.Options{})
 		}
 		busy := all[0]
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: busy})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: busy})
 		j.propose("first", 10)
 		for _, n := range c.Nodes {
 			if why := lacks(t, n, 5*time.Second); why != "" {
@@ -97,7 +98,7 @@ func TestWhatIsUnhealthy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 72)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		awaitLeader(c, s)
 		if why := lacks(t, c.Nodes[3], time.Second); why != "" {
 			t.Errorf("a node without replicas: %s", why)
@@ -127,7 +128,7 @@ func TestWhatIsUnhealthyWhereElectionsAreSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 72)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.ElectionTicks = 50 }
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		awaitLeader(c, s)
 		leader, others := leaderOf(c, s)
 		c.Net.Cut(leader.ID, others[0].ID)

@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -54,8 +55,8 @@ func TestUnhealthyWhileOthersRest(t *testing.T) {
 		c := rig.New(t, 3, 81)
 		c.StartAll()
 		s := rig.Structure(2)
-		c.Born(rig.Structure(1), 3, raftgroup.Options{})
-		c.Born(s, 3, raftgroup.Options{})
+		c.Born(rig.Structure(1), 3, api.Options{})
+		c.Born(s, 3, api.Options{})
 		awaitQuiet(c)
 		_, others := leaderOf(c, s)
 		bad := others[0]
@@ -83,8 +84,8 @@ func TestUnhealthyWhileSetAside(t *testing.T) {
 		c := rig.New(t, 3, 82)
 		tune := func(cfg *raftgroup.Config) { cfg.CompactionTail = 1 }
 		c.Tune = tune
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{SnapshotEntries: 100})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(1), 3, api.Options{SnapshotEntries: 100})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		for i := range 5 {
 			j.propose("x", 140)
 			c.Wait(time.Minute, "commits", func() bool { return j.count() == 140*(i+1) })
@@ -124,7 +125,7 @@ func TestUnhealthyOneWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 75)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.QuietAfter = -1 }
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		time.Sleep(5 * time.Second)
 		for asked := 0; asked < 10; {
 			leader, others := awaitLeader(c, s)
@@ -151,8 +152,8 @@ func TestHealthIsNotOld(t *testing.T) {
 		c.Tune = func(cfg *raftgroup.Config) { cfg.ReplaceAfter = time.Hour }
 		c.StartAll()
 		first, late := rig.Structure(1), rig.Structure(2)
-		c.Born(first, 3, raftgroup.Options{})
-		c.Born(late, 4, raftgroup.Options{Voters: 5})
+		c.Born(first, 3, api.Options{})
+		c.Born(late, 4, api.Options{Voters: 5})
 		awaitQuiet(c)
 		leader, others := leaderOf(c, first)
 		others = others[:2]
@@ -178,7 +179,7 @@ func TestHealthyWithoutOneOfFive(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 5, 73)
-		c.Born(rig.Structure(1), 5, raftgroup.Options{Voters: 5})
+		c.Born(rig.Structure(1), 5, api.Options{Voters: 5})
 		awaitQuiet(c)
 		c.Nodes[4].Stop()
 		allHealthy(t, c, 10*time.Second)
@@ -196,7 +197,7 @@ func TestHealthyAmidBirths(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 74)
 		c.Net.SetLatency(75 * time.Millisecond)
-		c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		c.Born(rig.Structure(1), 3, api.Options{})
 		awaitQuiet(c)
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
@@ -204,7 +205,7 @@ func TestHealthyAmidBirths(t *testing.T) {
 			defer close(done)
 			for i := uint64(2); ctx.Err() == nil; i++ {
 				time.Sleep(50 * time.Millisecond)
-				c.Born(rig.Structure(i), 3, raftgroup.Options{})
+				c.Born(rig.Structure(i), 3, api.Options{})
 			}
 		}()
 		time.Sleep(2 * time.Second)
@@ -220,13 +221,13 @@ func TestHealthyWithoutAReplica(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 75)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		awaitQuiet(c)
 		empty := c.Nodes[3]
 		for _, n := range c.Nodes[:3] {
 			c.Net.Cut(empty.ID, n.ID)
 		}
-		subscribe(t, empty, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		subscribe(t, empty, api.SubscriptionConfig{Structure: s, Join: true})
 		if why := lacks(t, empty, time.Minute); !strings.Contains(why, "waits here for a replica") {
 			t.Errorf("without a replica: %q", why)
 		}
@@ -262,7 +263,7 @@ func TestHealthyWithAllThatCanBeHad(t *testing.T) {
 			}
 			return n.Host
 		}
-		c.Born(rig.Structure(1), 1, raftgroup.Options{})
+		c.Born(rig.Structure(1), 1, api.Options{})
 		time.Sleep(10 * time.Minute)
 		allHealthy(t, c, 2*time.Minute)
 	})
@@ -278,7 +279,7 @@ func TestHealthOfManyFarAway(t *testing.T) {
 		c.Tune = func(cfg *raftgroup.Config) { cfg.QuietAfter = -1 } // they are busy
 		c.StartAll()
 		for i := range uint64(300) {
-			c.Born(rig.Structure(i+1), 3, raftgroup.Options{})
+			c.Born(rig.Structure(i+1), 3, api.Options{})
 		}
 		c.Net.SetLatency(75 * time.Millisecond)
 		time.Sleep(5 * time.Second)
@@ -291,7 +292,7 @@ func TestHealthAtTheEnd(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	c := rig.New(t, 1, 91)
-	c.Born(rig.Structure(1), 1, raftgroup.Options{})
+	c.Born(rig.Structure(1), 1, api.Options{})
 	n := c.Nodes[0]
 	for range 200 {
 		h, done := n.Host, make(chan struct{})

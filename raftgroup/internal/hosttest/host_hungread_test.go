@@ -10,11 +10,12 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // hungReads is a log store whose reads can hang for all groups but the one that was read first.
 type hungReads struct {
-	raftgroup.LogStore
+	api.LogStore
 	spared  atomic.Uint64
 	hangs   atomic.Bool
 	hung    atomic.Int64
@@ -41,15 +42,15 @@ func TestHungReadsStallOnlyTheirGroups(t *testing.T) {
 				disk.LogStore, cfg.Log = cfg.Log, disk
 			}
 		}
-		s := c.Born(rig.Structure(100), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(100), 3, api.Options{})
 		defer c.StopAll()
 		defer close(disk.release)
-		sound := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		sound := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		sound.propose("a", 1)
 		c.Wait(time.Minute, "a change", func() bool { return sound.count() == 1 && leads(c.Nodes[0], s) })
 		var others []*journal
 		for i := range uint64(groups) {
-			j := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(i+1), 3, raftgroup.Options{})})
+			j := subscribe(t, c.Nodes[1], api.SubscriptionConfig{Structure: c.Born(rig.Structure(i+1), 3, api.Options{})})
 			j.propose("a", 1)
 			c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
 			others = append(others, j)

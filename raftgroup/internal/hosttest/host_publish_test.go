@@ -8,17 +8,18 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
 // toldDirectory remembers what it was told last.
 type toldDirectory struct {
-	raftgroup.Directory
+	api.Directory
 	mu   sync.Mutex
-	last []raftgroup.Hosted
+	last []api.Hosted
 }
 
-func (d *toldDirectory) Publish(replicas []raftgroup.Hosted) {
+func (d *toldDirectory) Publish(replicas []api.Hosted) {
 	d.mu.Lock()
 	d.last = replicas
 	d.mu.Unlock()
@@ -26,7 +27,7 @@ func (d *toldDirectory) Publish(replicas []raftgroup.Hosted) {
 }
 
 // blockingLog keeps the step of a replica waiting that writes entries.
-type blockingLog struct{ raftgroup.LogStore }
+type blockingLog struct{ api.LogStore }
 
 func (l blockingLog) Submit(updates []wal.Update, done func(error)) {
 	if len(updates[0].Entries) > 0 {
@@ -46,7 +47,7 @@ func TestPublishAmidAStep(t *testing.T) {
 			d.Directory = cfg.Directory
 			cfg.Directory, cfg.Log = d, blockingLog{cfg.Log}
 		}
-		c.Born(rig.Structure(9), 1, raftgroup.Options{})
+		c.Born(rig.Structure(9), 1, api.Options{})
 		awaitLeader(c, rig.Structure(9))
 		time.Sleep(10 * time.Second)
 		c.StopAll()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestSnapshotIsMadeBesideChanges makes a snapshot of 8 MiB at 1 MiB/s while changes are
@@ -37,7 +38,7 @@ func TestSnapshotIsMadeBesideChanges(t *testing.T) {
 				return make([]byte, 8<<20), nil
 			}
 			made := make(chan time.Duration, 10)
-			sub, err := w.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: w.s, Machine: providedMachine{provider, made}, SlowConsumerAfter: time.Second})
+			sub, err := w.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: w.s, Machine: providedMachine{provider, made}, SlowConsumerAfter: time.Second})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -45,7 +46,7 @@ func TestSnapshotIsMadeBesideChanges(t *testing.T) {
 			go func() {
 				defer close(done)
 				for err := range sub.Errors() {
-					if errors.Is(err, raftgroup.ErrSlowConsumer) || !cut {
+					if errors.Is(err, api.ErrSlowConsumer) || !cut {
 						t.Error(err)
 					}
 				}
@@ -97,7 +98,7 @@ func TestSnapshotIsMadeBesideChanges(t *testing.T) {
 
 // providedMachine has a provider's bytes written in the background, where snapshots are paced.
 type providedMachine struct {
-	provider raftgroup.Provider
+	provider api.Provider
 	took     chan<- time.Duration // gets the time of each write, if it has room
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -42,8 +43,8 @@ func TestOneGroupThatDoesNotStart(t *testing.T) {
 		n := c.Nodes[0]
 		n.Start()
 		bad, good := rig.Structure(1), rig.Structure(2)
-		c.Born(bad, 1, raftgroup.Options{})
-		c.Born(good, 1, raftgroup.Options{})
+		c.Born(bad, 1, api.Options{})
+		c.Born(good, 1, api.Options{})
 		n.Stop()
 		c.Tune = func(cfg *raftgroup.Config) {
 			cfg.Log = &faultyLog{Log: n.Log, groups: func(groups []wal.GroupState) []wal.GroupState {
@@ -56,13 +57,13 @@ func TestOneGroupThatDoesNotStart(t *testing.T) {
 		if st := n.Host.Groups(); st[0].Role != "stopped" || st[0].Group.Structure != bad || st[1].Failed {
 			t.Fatalf("%+v", st)
 		}
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: good})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: good})
 		j.propose("a", 10)
 		c.Wait(time.Minute, "commits of the other group", func() bool { return j.count() == 10 })
 		close(j.sub.Propose())
 		ends(c, j)
 
-		j = subscribe(t, n, raftgroup.SubscriptionConfig{Structure: bad})
+		j = subscribe(t, n, api.SubscriptionConfig{Structure: bad})
 		j.propose("a", 1)
 		close(j.sub.Propose())
 		ends(c, j)
@@ -76,13 +77,13 @@ func reported(t *testing.T, j *journal, proposals int) {
 	t.Helper()
 	why, lost := 0, 0
 	for _, err := range j.errors() {
-		var p *raftgroup.ProposalError
+		var p *api.ProposalError
 		switch {
-		case errors.As(err, &p) && (errors.Is(err, raftgroup.ErrNeverCommitted) || errors.Is(err, raftgroup.ErrOutcomeUnknown)):
-			if lost++; !errors.Is(err, raftgroup.ErrGroupFailed) {
+		case errors.As(err, &p) && (errors.Is(err, api.ErrNeverCommitted) || errors.Is(err, api.ErrOutcomeUnknown)):
+			if lost++; !errors.Is(err, api.ErrGroupFailed) {
 				t.Errorf("it looks as if to propose again would help: %v", err)
 			}
-		case errors.Is(err, raftgroup.ErrGroupFailed):
+		case errors.Is(err, api.ErrGroupFailed):
 			why++
 		default:
 			t.Errorf("unexpected: %v", err)
@@ -106,8 +107,8 @@ func TestUnsubscribeFromStoppedReplica(t *testing.T) {
 			cfg.Log = log
 		}
 		n.Start()
-		s := c.Born(rig.Structure(1), 1, raftgroup.Options{})
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(1), 1, api.Options{})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		j.propose("a", 10)
 		c.Wait(time.Minute, "commits", func() bool { return j.count() == 10 })
 		log.refuse(fmt.Errorf("%w: a test says so", wal.ErrFailed))
@@ -127,9 +128,9 @@ func TestUnsubscribeBeforeTheBase(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		s := c.Born(rig.Structure(1), 1, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 1, api.Options{})
 		var calls atomic.Int32
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
 			calls.Add(1)
 			return nil, errors.New("not now")
 		}})
@@ -146,8 +147,8 @@ func TestCloseWaitsForUnreadErrors(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		s := c.Born(rig.Structure(7), 1, raftgroup.Options{})
-		sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: noState})
+		s := c.Born(rig.Structure(7), 1, api.Options{})
+		sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: noState})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -177,7 +178,7 @@ func TestSubscriptionsOutliveARemovedReplica(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := rig.New(t, 2, seed)
 			c.Net.SetLatency(5 * time.Millisecond)
-			s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1, SnapshotEntries: 100})
+			s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1, SnapshotEntries: 100})
 			n := c.Nodes[1]
 			join := func(learners int) {
 				t.Helper()
@@ -186,19 +187,19 @@ func TestSubscriptionsOutliveARemovedReplica(t *testing.T) {
 				}
 				c.Wait(time.Minute, "a learner", func() bool { _, l := voters(c, s); return l == learners })
 			}
-			first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+			first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 			first.propose("a", 10)
 			c.Wait(time.Minute, "the first ten", func() bool { return first.count() == 10 })
 			join(1)
-			moved := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+			moved := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 			go moved.propose("r0-n1", 600)
 			c.Wait(time.Minute, "some of them", func() bool { return first.count() > 100 })
 			if err := removeReplica(n.Host, s); err != nil {
 				t.Fatal(err)
 			}
-			between := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+			between := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 			between.propose("r0-n2", 10)
-			leaving := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+			leaving := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 			close(leaving.sub.Propose())
 			ends(c, leaving)
 			join(2) // of the one that was removed, the group does not know
@@ -209,7 +210,7 @@ func TestSubscriptionsOutliveARemovedReplica(t *testing.T) {
 			check(t, first.all()[10:]) // each once, in order
 			for _, j := range []*journal{first, moved, between} {
 				for _, err := range j.errors() {
-					if p := (*raftgroup.ProposalError)(nil); errors.As(err, &p) {
+					if p := (*api.ProposalError)(nil); errors.As(err, &p) {
 						t.Error(err)
 					}
 				}
@@ -226,12 +227,12 @@ func TestSubscribeAsTheReplicaPanics(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		c.StartAll()
 		n, s := c.Nodes[0], rig.Structure(7)
-		c.Born(s, 1, raftgroup.Options{})
+		c.Born(s, 1, api.Options{})
 		busy := make(chan struct{})
 		occupy(n.Host, s, busy)
 		synctest.Wait()
 		panicInStep(n.Host, s)
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		close(busy)
 		c.Wait(time.Minute, "why the replica stands", func() bool { return len(j.errors()) > 0 })
 		reported(t, j, 0)
@@ -250,7 +251,7 @@ func TestReadAsTheLeaderEnds(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c := rig.New(t, 3, 1)
-				s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+				s := c.Born(rig.Structure(7), 3, api.Options{})
 				leader, _ := awaitLeader(c, s)
 				c.Partition([]*rig.Node{leader})
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -282,7 +283,7 @@ func TestDrainAsTheReplicaStops(t *testing.T) {
 		d := newDrains(t, c)
 		j := newJournal(t)
 		j.gate = make(chan struct{})
-		j.subscribe(d.n, raftgroup.SubscriptionConfig{Structure: d.s, Passive: true})
+		j.subscribe(d.n, api.SubscriptionConfig{Structure: d.s, Passive: true})
 		j.proposeSlowly("r0-n2")
 		c.Wait(time.Minute, "all of it", func() bool { return d.first.count() == 2*behind })
 		close(j.sub.Propose())
@@ -309,6 +310,6 @@ func TestDrainAsTheReplicaStops(t *testing.T) {
 		close(before)
 		synctest.Wait()
 		close(after)
-		j.ended(c, raftgroup.ErrUndelivered)
+		j.ended(c, api.ErrUndelivered)
 	})
 }

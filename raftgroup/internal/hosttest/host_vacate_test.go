@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -55,14 +56,14 @@ func TestVacate(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				cl := rig.New(t, c.nodes, 21)
-				s := cl.Born(rig.Structure(9), c.voters, raftgroup.Options{Voters: uint32(max(c.voters, 3))})
+				s := cl.Born(rig.Structure(9), c.voters, api.Options{Voters: uint32(max(c.voters, 3))})
 				leader, _ := awaitLeader(cl, s)
 				goes := leader
 				if !c.leader {
 					goes = cl.Nodes[(slices.Index(cl.Nodes, leader)+1)%c.voters]
 				}
 				stays := cl.Nodes[(slices.Index(cl.Nodes, goes)+1)%c.nodes]
-				mine := subscribe(t, goes, raftgroup.SubscriptionConfig{Structure: s})
+				mine := subscribe(t, goes, api.SubscriptionConfig{Structure: s})
 				mine.propose("mine", 10)
 				cl.Wait(time.Minute, "own commits", func() bool { return mine.count() == 10 })
 				close(mine.sub.Propose())
@@ -70,7 +71,7 @@ func TestVacate(t *testing.T) {
 				if !holds(stays, s) {
 					cl.Wait(time.Minute, "a replica on the node that stays", func() bool { return holds(stays, s) })
 				}
-				other := subscribe(t, stays, raftgroup.SubscriptionConfig{Structure: s})
+				other := subscribe(t, stays, api.SubscriptionConfig{Structure: s})
 				cl.Wait(time.Minute, "all", func() bool { return other.count() == 10 })
 				if err := vacate(t, goes, 2*time.Minute); err != nil {
 					t.Fatal(err)
@@ -78,7 +79,7 @@ func TestVacate(t *testing.T) {
 				if holds(goes, s) || len(goes.Log.Groups()) > 0 {
 					t.Fatal("the replica is still there")
 				}
-				if err := goes.Host.Join(s, stays.ID); !errors.Is(err, raftgroup.ErrLeaving) {
+				if err := goes.Host.Join(s, stays.ID); !errors.Is(err, api.ErrLeaving) {
 					t.Fatalf("join: %v", err)
 				}
 				goes.Stop()
@@ -97,11 +98,11 @@ func TestOnlyVoterLeavesWithoutAnElectionTimeout(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 2, 23)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 1, api.Options{})
 		goes, _ := awaitLeader(c, s)
 		stays := c.Nodes[1-slices.Index(c.Nodes, goes)]
 		c.Wait(time.Minute, "a learner", func() bool { return holds(stays, s) })
-		writer := subscribe(t, stays, raftgroup.SubscriptionConfig{Structure: s})
+		writer := subscribe(t, stays, api.SubscriptionConfig{Structure: s})
 		left, _ := leaving(goes)
 		for written := 1; holds(goes, s) || written < 100; written++ {
 			writer.propose(fmt.Sprint("write", written), 1)
@@ -124,7 +125,7 @@ func TestVacateWaits(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 22)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		awaitLeader(c, s)
 		c.Nodes[2].Stop()
 		err := vacate(t, c.Nodes[1], 5*time.Minute)
@@ -138,7 +139,7 @@ func TestVacateWaits(t *testing.T) {
 		if _, st, ok := leadNode(c, s); !ok || len(st.Voters) != 3 || c.Nodes[1].Host.Leaving() {
 			t.Fatalf("after giving up: %+v", st)
 		}
-		j := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, c.Nodes[1], api.SubscriptionConfig{Structure: s})
 		j.propose("still", 10)
 		c.Wait(time.Minute, "it goes on", func() bool { return j.count() == 10 })
 		c.Nodes[2].Start()
@@ -168,7 +169,7 @@ func TestVacateWithASpareThatRefuses(t *testing.T) {
 						cfg.Log = disk
 					}
 				}
-				s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+				s := c.Born(rig.Structure(9), 3, api.Options{})
 				goes, _ := awaitLeader(c, s)
 				began, left := time.Now(), make(chan error, 1)
 				go func() { left <- vacate(t, goes, time.Hour) }()
@@ -203,14 +204,14 @@ func TestVacateTakesNoBirths(t *testing.T) {
 		c := rig.New(t, 1, 23)
 		c.StartAll()
 		h := c.Nodes[0].Host
-		early, late := c.Genesis(rig.Structure(9), 1, raftgroup.Options{}), c.Genesis(rig.Structure(10), 1, raftgroup.Options{})
+		early, late := c.Genesis(rig.Structure(9), 1, api.Options{}), c.Genesis(rig.Structure(10), 1, api.Options{})
 		if err := h.Prepare(early); err != nil {
 			t.Fatal(err)
 		}
 		left := make(chan error, 1)
 		go func() { left <- vacate(t, c.Nodes[0], time.Hour) }()
 		c.Wait(time.Minute, "it leaves", h.Leaving)
-		if err := h.Prepare(late); !errors.Is(err, raftgroup.ErrLeaving) {
+		if err := h.Prepare(late); !errors.Is(err, api.ErrLeaving) {
 			t.Errorf("prepared on a node that leaves: %v", err)
 		}
 		if err := h.Prepare(early); err != nil {
@@ -222,7 +223,7 @@ func TestVacateTakesNoBirths(t *testing.T) {
 		if err := <-left; err != nil {
 			t.Fatal(err)
 		}
-		if err := h.Prepare(late); !errors.Is(err, raftgroup.ErrLeaving) {
+		if err := h.Prepare(late); !errors.Is(err, api.ErrLeaving) {
 			t.Errorf("prepared on a node that has left: %v", err)
 		}
 		if len(h.Prepared()) > 0 {
@@ -252,7 +253,7 @@ func TestVacateWaitsForTheLog(t *testing.T) {
 			}
 			working.Wait()
 		}()
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		goes, _ := awaitLeader(c, s)
 		if err := vacate(t, goes, 5*time.Minute); err != nil {
 			t.Fatal(err)
@@ -265,7 +266,7 @@ func TestVacateWaitsForTheLog(t *testing.T) {
 
 // lateLog hands on each update a while later.
 type lateLog struct {
-	raftgroup.LogStore
+	api.LogStore
 	queue chan func()
 }
 
@@ -286,10 +287,10 @@ func TestVacateWaitsForTheFiles(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 23)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 20})
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 20})
 		goes, _ := awaitLeader(c, s)
 		stays := c.Nodes[(slices.Index(c.Nodes, goes)+1)%3]
-		j := subscribe(t, stays, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, stays, api.SubscriptionConfig{Structure: s})
 		for i := range 10 {
 			j.propose(fmt.Sprint(i), 20)
 			time.Sleep(time.Second)
@@ -334,7 +335,7 @@ func TestVacateWaitsForWhatIsBeingMade(t *testing.T) {
 				cfg.Log = faulty
 			}
 		}
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1})
 		faulty.hold(func(u wal.Update) bool { return u.Meta != nil })
 		if err := goes.Host.Join(s, c.Nodes[0].ID); err != nil {
 			t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
@@ -40,7 +41,7 @@ func replicaOf(h *raftgroup.Host, s id.Structure) (*replica.Replica, bool) {
 func commitDeleted(h *raftgroup.Host, s id.Structure) error {
 	g, ok := replicaOf(h, s)
 	if !ok {
-		return raftgroup.ErrUnknownGroup
+		return api.ErrUnknownGroup
 	}
 	replica.Begin(g, replica.Delete{})
 	_, err := inStep(g, func() {}).Await(context.Background(), runtimeOf(h).Tasks)
@@ -54,7 +55,7 @@ func commitDeleted(h *raftgroup.Host, s id.Structure) error {
 func removeReplica(h *raftgroup.Host, s id.Structure) error {
 	g, ok := replicaOf(h, s)
 	if !ok {
-		return raftgroup.ErrUnknownGroup
+		return api.ErrUnknownGroup
 	}
 	if gone, err := field[replica.Registry](runtimeOf(h), "registry").Remove(g); !gone || err != nil {
 		return fmt.Errorf("removed: %v, %w", gone, err)
@@ -100,7 +101,7 @@ func occupy(h *raftgroup.Host, s id.Structure, until <-chan struct{}) {
 func readIndex(h *raftgroup.Host, ctx context.Context, s id.Structure) (uint64, error) {
 	g, ok := replicaOf(h, s)
 	if !ok {
-		return 0, raftgroup.ErrUnknownGroup
+		return 0, api.ErrUnknownGroup
 	}
 	point, err := replica.Ask(ctx, g, replica.Read{Question: &grouppb.ReplicaRequest{}})
 	return point.Index, err
@@ -113,7 +114,7 @@ func panicInStep(h *raftgroup.Host, s id.Structure) {
 }
 
 // discardAfter removes a prepared replica, in whose last step f is called first.
-func discardAfter(h *raftgroup.Host, token raftgroup.Token, f func()) error {
+func discardAfter(h *raftgroup.Host, token api.Token, f func()) error {
 	return h.DiscardPrepared(stepHook{context.Background(), f}, token)
 }
 
@@ -121,7 +122,7 @@ func discardAfter(h *raftgroup.Host, token raftgroup.Token, f func()) error {
 func snapshotMade(h *raftgroup.Host, s id.Structure, ref raftgroup.SnapshotRef) error {
 	g, ok := replicaOf(h, s)
 	if !ok {
-		return raftgroup.ErrUnknownGroup
+		return api.ErrUnknownGroup
 	}
 	at := grouplog.NewState(g.Key(), g.Genesis().Members, g.Genesis().Options)
 	at.Index, at.Term = ref.Index+1, ref.Term
@@ -133,7 +134,7 @@ func snapshotMade(h *raftgroup.Host, s id.Structure, ref raftgroup.SnapshotRef) 
 // offerBase has a replica hear of a base that a provider has returned.
 func offerBase(h *raftgroup.Host, s id.Structure) {
 	g, _ := replicaOf(h, s)
-	sub := replica.NewSession(runtimeOf(h).Env, nil, raftgroup.SubscriptionConfig{})
+	sub := replica.NewSession(runtimeOf(h).Env, nil, api.SubscriptionConfig{})
 	g.Post(replica.Attach{Session: sub})
 	g.Source().OfferBase(sub.Subscription, nil)
 	<-g.Source().Detach(sub.Subscription)
@@ -165,7 +166,7 @@ func waitingResponses(h *raftgroup.Host, s id.Structure) int {
 func askBackfill(h *raftgroup.Host, s id.Structure, behind, entries uint64) ([]*raftpb.Entry, error) {
 	g, ok := replicaOf(h, s)
 	if !ok {
-		return nil, raftgroup.ErrUnknownGroup
+		return nil, api.ErrUnknownGroup
 	}
 	return g.Source().FetchRange(behind+1, behind+1+entries, 0)
 }

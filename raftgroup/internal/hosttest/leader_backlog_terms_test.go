@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -84,7 +85,7 @@ type congestedLeader struct {
 	*rig.Cluster
 	node     *rig.Node
 	others   []*rig.Node
-	before   raftgroup.GroupStatus // of the leader, before those changes
+	before   api.GroupStatus // of the leader, before those changes
 	net      *fullNet
 	log      *faultyLog
 	journals []*journal // the leader's is the first
@@ -100,11 +101,11 @@ func newCongestedLeader(t *testing.T) *congestedLeader {
 		nets[cfg.Node], logs[cfg.Node] = &fullNet{Network: cfg.Network}, &faultyLog{Log: cfg.Log.(*wal.Log)}
 		cfg.Network, cfg.Log = nets[cfg.Node], logs[cfg.Node]
 	}
-	s := l.Born(rig.Structure(7), 3, raftgroup.Options{})
+	s := l.Born(rig.Structure(7), 3, api.Options{})
 	l.node, l.others = awaitLeader(l.Cluster, s)
 	l.net, l.log = nets[l.node.ID], logs[l.node.ID]
 	for _, n := range append([]*rig.Node{l.node}, l.others...) {
-		l.journals = append(l.journals, subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}))
+		l.journals = append(l.journals, subscribe(t, n, api.SubscriptionConfig{Structure: s}))
 	}
 	time.Sleep(2 * time.Second) // sessions are open, and statuses show it
 	l.before = l.node.Host.Groups()[0]
@@ -132,19 +133,19 @@ func (l *congestedLeader) awaitAll() {
 }
 
 // forged is a message of raft's from one replica to another, which the first has not sent.
-func forged(t testing.TB, from, to raftgroup.GroupStatus, m *raftpb.Message) raftgroup.Message {
+func forged(t testing.TB, from, to api.GroupStatus, m *raftpb.Message) api.Message {
 	t.Helper()
 	m.From, m.To = new(uint64(from.Replica)), new(uint64(to.Replica))
 	payload, parts, err := raftcodec.Encode(1, m)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return raftgroup.Message{Group: to.Group, From: from.Replica, To: to.Replica, Payload: payload, Parts: parts}
+	return api.Message{Group: to.Group, From: from.Replica, To: to.Replica, Payload: payload, Parts: parts}
 }
 
 // fullNet refuses all bulk while it is full.
 type fullNet struct {
-	raftgroup.Network
+	api.Network
 	mu   sync.Mutex
 	full bool
 	sent []*raftpb.Message
@@ -163,11 +164,11 @@ func (n *fullNet) appends() []*raftpb.Message {
 	return n.sent
 }
 
-func (n *fullNet) Send(to id.Node, m raftgroup.Message) error {
+func (n *fullNet) Send(to id.Node, m api.Message) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.full && !m.Urgent {
-		return raftgroup.ErrBusy
+		return api.ErrBusy
 	}
 	if rm, err := raftcodec.Decode(m.Bytes()[1:]); err == nil && !m.Urgent && rm.GetType() == raftpb.MsgApp {
 		n.sent = append(n.sent, rm)

@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -54,7 +55,7 @@ func (l *slowLine) takes(size, others int) time.Duration {
 
 // slowLineNet is a node's network with that line.
 type slowLineNet struct {
-	raftgroup.Network
+	api.Network
 	line *slowLine
 }
 
@@ -72,7 +73,7 @@ func (n slowLineNet) HasRoom(to id.Node, _ id.Group, size int, patient bool) boo
 	return false
 }
 
-func (n slowLineNet) Send(to id.Node, m raftgroup.Message) error {
+func (n slowLineNet) Send(to id.Node, m api.Message) error {
 	l := n.line
 	l.mu.Lock()
 	other := to != l.to // a test may set it while nodes run
@@ -92,7 +93,7 @@ func (n slowLineNet) Send(to id.Node, m raftgroup.Message) error {
 	defer l.mu.Unlock()
 	if l.isFullLocked(size, m.Patient) {
 		l.refused++
-		return raftgroup.ErrBusy
+		return api.ErrBusy
 	}
 	l.waiting, l.patient = l.waiting+size, l.patient+patient
 	if now := time.Now(); l.free.Before(now) {
@@ -115,7 +116,7 @@ func (n slowLineNet) Send(to id.Node, m raftgroup.Message) error {
 
 // pacedLog is the log store of a node whose disk takes so many bytes in a second.
 type pacedLog struct {
-	raftgroup.LogStore
+	api.LogStore
 	rate int
 	sync time.Duration // what each write takes besides
 	mu   sync.Mutex
@@ -159,8 +160,8 @@ func (l *slowLine) catchUp(t *testing.T, lacks int) time.Duration {
 	var journals []*journal
 	for i := range groups {
 		s := rig.Structure(uint64(i + 1))
-		c.Born(s, 3, raftgroup.Options{})
-		journals = append(journals, subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s}))
+		c.Born(s, 3, api.Options{})
+		journals = append(journals, subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s}))
 	}
 	time.Sleep(5 * time.Second)
 	for _, n := range c.Nodes[:2] {
@@ -248,8 +249,8 @@ func TestChangesPassThoseWhoCatchUp(t *testing.T) {
 		l := &slowLine{rate: 4 << 20, limit: 16 << 20}
 		l.meanwhile = func(c *rig.Cluster) {
 			time.Sleep(time.Second)
-			s := c.Born(rig.Structure(100), 3, raftgroup.Options{})
-			subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s}).propose("a", 1)
+			s := c.Born(rig.Structure(100), 3, api.Options{})
+			subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s}).propose("a", 1)
 			c.Wait(2*time.Second, "the change", func() bool { g, _ := c.Nodes[2].Host.Group(s); return g.Status().Commits == 1 })
 		}
 		l.catchUp(t, 16<<20)
@@ -258,7 +259,7 @@ func TestChangesPassThoseWhoCatchUp(t *testing.T) {
 
 // readCounter counts how often entries are read.
 type readCounter struct {
-	raftgroup.LogStore
+	api.LogStore
 	reads *atomic.Int64
 }
 
@@ -284,7 +285,7 @@ func TestFullQueueIsNotReadFor(t *testing.T) {
 		c.StartAll()
 		var journals []*journal
 		for i := range uint64(groups) {
-			j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(i+1), 3, raftgroup.Options{})})
+			j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: c.Born(rig.Structure(i+1), 3, api.Options{})})
 			journals = append(journals, j)
 		}
 		time.Sleep(5 * time.Second) // until every follower is streamed to

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // readMeter counts the bytes that the nodes other than the returning one read from their logs.
@@ -25,7 +26,7 @@ type readMeter struct {
 
 // meteredLog is a log store with a readMeter.
 type meteredLog struct {
-	raftgroup.LogStore
+	api.LogStore
 	meter *readMeter
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // freezer is a clock that goes on while nothing else does.
@@ -23,11 +24,11 @@ func TestLeaderThatStoodStill(t *testing.T) {
 		c := rig.New(t, 4, 1)
 		var clock freezer
 		c.Tune = func(cfg *raftgroup.Config) { cfg.Clock = &clock }
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
-		group := func() raftgroup.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
+		s := c.Born(rig.Structure(1), 3, api.Options{})
+		group := func() api.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
 		j := newJournal(t)
 		j.stops = true
-		j.subscribe(c.Nodes[3], raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		j.subscribe(c.Nodes[3], api.SubscriptionConfig{Structure: s, Join: true})
 		c.Wait(time.Minute, "a session", func() bool { return group().Sessions == 1 && group().IsLeader })
 		c.Partition(c.Nodes[:3])
 		c.Wait(time.Minute, "that the leader misses it", func() bool { return len(group().Missing) > 0 })

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 var seeds = flag.Uint64("seeds", 8, "how many seeds of the fault tests to run")
@@ -43,8 +44,8 @@ func TestGrowth(t *testing.T) {
 		c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail = 1 }
 		s := rig.Structure(9)
 		c.Nodes[0].Start()
-		c.Born(s, 1, raftgroup.Options{SnapshotEntries: 100})
-		j0 := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		c.Born(s, 1, api.Options{SnapshotEntries: 100})
+		j0 := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		j0.propose("a", 1000)
 		c.Wait(time.Minute, "commits on one node", func() bool { return j0.count() == 1000 })
 
@@ -54,7 +55,7 @@ func TestGrowth(t *testing.T) {
 		c.Wait(time.Minute, "three voters", func() bool { v, l := voters(c, s); return v == 3 && l == 0 })
 
 		c.Nodes[3].Start()
-		j3 := subscribe(t, c.Nodes[3], raftgroup.SubscriptionConfig{Structure: s})
+		j3 := subscribe(t, c.Nodes[3], api.SubscriptionConfig{Structure: s})
 		if err := c.Nodes[3].Host.Join(s, id.Node{}); err != nil {
 			t.Fatal(err)
 		}
@@ -89,7 +90,7 @@ func faults(t *testing.T, seed uint64) {
 	c.Tune = func(cfg *raftgroup.Config) {
 		cfg.CompactionTail, cfg.QuietAfter = 4, 100*time.Millisecond*time.Duration(1+seed%20)
 	}
-	s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 150})
+	s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 150})
 	c.Net.SetLoss(0.1)
 	c.Net.SetLatency(20 * time.Millisecond)
 	rounds := 6
@@ -98,7 +99,7 @@ func faults(t *testing.T, seed uint64) {
 		victim := c.Nodes[(int(seed)+round)%3]
 		var js []*journal
 		for i, n := range c.Nodes {
-			j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+			j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 			js = append(js, j)
 			go func() {
 				for k := range 100 {
@@ -136,7 +137,7 @@ func faults(t *testing.T, seed uint64) {
 	c.Net.SetLoss(0)
 	var js []*journal
 	for _, n := range c.Nodes {
-		js = append(js, subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}))
+		js = append(js, subscribe(t, n, api.SubscriptionConfig{Structure: s}))
 	}
 	// A proposal of its own makes it see everything that came before.
 	js[0].sub.Propose() <- fmt.Appendf(nil, "r%d-n0-0", rounds)
@@ -194,8 +195,8 @@ func TestGrowthUnderLoad(t *testing.T) {
 		c := rig.New(t, 3, 3)
 		c.Net.KeepOrder()
 		c.Net.SetLatency(150 * time.Millisecond)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 1, api.Options{})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		for range 15_000 {
 			j.sub.Propose() <- []byte("x")
 			time.Sleep(time.Millisecond)
@@ -215,9 +216,9 @@ func TestSplitAmidGrowth(t *testing.T) {
 		c := rig.New(t, 5, 1)
 		c.Net.KeepOrder()
 		c.Net.SetLatency(100 * time.Millisecond)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{Voters: 5})
+		s := c.Born(rig.Structure(9), 3, api.Options{Voters: 5})
 		two, three := c.Nodes[:2], c.Nodes[2:]
-		status := func(n *rig.Node) raftgroup.GroupStatus { st, _ := n.Host.GroupStatus(s); return st }
+		status := func(n *rig.Node) api.GroupStatus { st, _ := n.Host.GroupStatus(s); return st }
 		c.Wait(time.Minute, "the change to begin", func() bool {
 			return !slices.ContainsFunc(three, func(n *rig.Node) bool { return !status(n).Joint })
 		})
@@ -241,11 +242,11 @@ func TestFewerVotersAmidAMove(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 1)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{PreferredDataCenter: "dc4"})
+		s := c.Born(rig.Structure(9), 3, api.Options{PreferredDataCenter: "dc4"})
 		c.Net.Cut(c.Nodes[3].ID, c.Nodes[0].ID) // it gets no replica
-		status := func() raftgroup.GroupStatus { st, _ := c.Nodes[0].Host.GroupStatus(s); return st }
+		status := func() api.GroupStatus { st, _ := c.Nodes[0].Host.GroupStatus(s); return st }
 		c.Wait(2*time.Minute, "the move to begin", func() bool { return strings.Contains(status().Waits, "better off") })
-		one := raftgroup.OptionsChange{Fields: []raftgroup.Option{raftgroup.OptionVoters}, Options: raftgroup.Options{Voters: 1}}
+		one := api.OptionsChange{Fields: []api.Option{api.OptionVoters}, Options: api.Options{Voters: 1}}
 		if _, err := c.Nodes[0].Host.Alter(t.Context(), s, one); err != nil {
 			t.Fatal(err)
 		}

@@ -11,13 +11,14 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // leadNode returns the leader of a group, and its status; the newest, where an
 // old one has not heard of it.
-func leadNode(c *rig.Cluster, s id.Structure) (*rig.Node, raftgroup.GroupStatus, bool) {
+func leadNode(c *rig.Cluster, s id.Structure) (*rig.Node, api.GroupStatus, bool) {
 	var leader *rig.Node
-	var newest raftgroup.GroupStatus
+	var newest api.GroupStatus
 	for _, n := range c.Nodes {
 		if !n.Up() {
 			continue
@@ -122,13 +123,13 @@ func TestDeadVoterIsReplaced(t *testing.T) {
 				if victim == "follower, slow clocks" {
 					c.Tune = func(cfg *raftgroup.Config) { cfg.SlowClockThreshold, cfg.SlowClockPause = 1, 10 }
 				}
-				s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+				s := c.Born(rig.Structure(9), 3, api.Options{})
 				dead, _ := awaitLeader(c, s)
 				if victim != "leader" {
 					dead = c.Nodes[(slices.Index(c.Nodes, dead)+1)%3]
 				}
 				other := c.Nodes[(slices.Index(c.Nodes, dead)+1)%3]
-				l := startLoad(subscribe(t, other, raftgroup.SubscriptionConfig{Structure: s}))
+				l := startLoad(subscribe(t, other, api.SubscriptionConfig{Structure: s}))
 				time.Sleep(5 * time.Second)
 				dead.Stop()
 				time.Sleep(55 * time.Second)
@@ -172,9 +173,9 @@ func TestHealBesideUnansweredQuestions(t *testing.T) {
 				return data, nil
 			}}
 		}
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		for i := range uint64(10) {
-			c.Born(rig.Structure(100+i), 3, raftgroup.Options{})
+			c.Born(rig.Structure(100+i), 3, api.Options{})
 		}
 		time.Sleep(time.Second)
 		for i := range uint64(10) {

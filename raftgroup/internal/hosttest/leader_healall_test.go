@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestSeveralLeaveAtOnce has the nodes of several voters leave at the same
@@ -34,7 +35,7 @@ func TestSeveralLeaveAtOnce(t *testing.T) {
 
 func severalLeave(t *testing.T, nodes, voters, leave int, seed uint64) {
 	c := rig.New(t, nodes, seed)
-	s := c.Born(rig.Structure(9), voters, raftgroup.Options{Voters: uint32(max(voters, 3))})
+	s := c.Born(rig.Structure(9), voters, api.Options{Voters: uint32(max(voters, 3))})
 	awaitLeader(c, s)
 	last := c.Nodes[nodes-1]
 	if !holds(last, s) {
@@ -43,7 +44,7 @@ func severalLeave(t *testing.T, nodes, voters, leave int, seed uint64) {
 		}
 		c.Wait(time.Minute, "a replica where the subscription is to be", func() bool { return holds(last, s) })
 	}
-	j := subscribe(t, last, raftgroup.SubscriptionConfig{Structure: s})
+	j := subscribe(t, last, api.SubscriptionConfig{Structure: s})
 	j.propose("a", 10)
 	c.Wait(time.Minute, "ten changes", func() bool { return j.count() == 10 })
 	var wg sync.WaitGroup
@@ -74,9 +75,9 @@ func TestMovedElsewhere(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c := rig.New(t, 6, seed)
-				s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+				s := c.Born(rig.Structure(9), 3, api.Options{})
 				awaitLeader(c, s)
-				alter(t, c.Nodes[0], raftgroup.OptionPinnedDataCenters, raftgroup.Options{PinnedDataCenters: []string{"dc4", "dc5", "dc6"}})
+				alter(t, c.Nodes[0], api.OptionPinnedDataCenters, api.Options{PinnedDataCenters: []string{"dc4", "dc5", "dc6"}})
 				c.Wait(2*time.Minute, "all voters there", func() bool { return onlyOn(c, s, c.Nodes[3:]...) })
 			})
 		})
@@ -90,16 +91,16 @@ func TestFewerVotersWithoutReplacements(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.ReplaceAfter = 24 * time.Hour }
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		awaitLeader(c, s)
-		alter(t, c.Nodes[0], raftgroup.OptionVoters, raftgroup.Options{Voters: 1})
+		alter(t, c.Nodes[0], api.OptionVoters, api.Options{Voters: 1})
 		c.Wait(15*time.Minute, "one voter", func() bool { _, st, ok := leadNode(c, s); return ok && len(st.Voters) == 1 })
 	})
 }
 
-func alter(t *testing.T, n *rig.Node, field raftgroup.Option, to raftgroup.Options) {
+func alter(t *testing.T, n *rig.Node, field api.Option, to api.Options) {
 	t.Helper()
-	if _, err := n.Host.Alter(t.Context(), rig.Structure(9), raftgroup.OptionsChange{Options: to, Fields: []raftgroup.Option{field}}, n.ID); err != nil {
+	if _, err := n.Host.Alter(t.Context(), rig.Structure(9), api.OptionsChange{Options: to, Fields: []api.Option{field}}, n.ID); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -111,8 +112,8 @@ func TestFewerVotersWhileSomeAreLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 5, 61)
-		s := c.Born(rig.Structure(9), 5, raftgroup.Options{Voters: 5})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 5, api.Options{Voters: 5})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		j.propose("a", 10)
 		c.Wait(time.Minute, "ten changes", func() bool { return j.count() == 10 })
 		c.Nodes[3].Crash(1)
@@ -121,7 +122,7 @@ func TestFewerVotersWhileSomeAreLost(t *testing.T) {
 			_, st, ok := leadNode(c, s)
 			return ok && strings.Contains(st.Waits, "no node can take its place")
 		})
-		alter(t, c.Nodes[0], raftgroup.OptionVoters, raftgroup.Options{Voters: 3})
+		alter(t, c.Nodes[0], api.OptionVoters, api.Options{Voters: 3})
 		c.Wait(time.Minute, "three voters, without the lost ones", func() bool { return onlyOn(c, s, c.Nodes[:3]...) })
 		c.Nodes[2].Crash(1)
 		j.propose("b", 10)

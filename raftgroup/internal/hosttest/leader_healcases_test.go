@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -251,7 +252,7 @@ func TestSpreadBesideANodeThatRefuses(t *testing.T) {
 		startRefusing(c, c.Add("b"))
 		third := c.Add("c")
 		third.Start()
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{Voters: 5})
+		s := c.Born(rig.Structure(9), 3, api.Options{Voters: 5})
 		c.Wait(5*time.Minute, "a voter in the third data center", func() bool {
 			nodes, _ := voterNodes(c, s)
 			return slices.Contains(nodes, third)
@@ -321,7 +322,7 @@ func TestNobodyIsEverReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 51)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.ReplaceAfter = 100 * 365 * 24 * time.Hour }
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		n := c.Nodes[3]
 		if err := n.Host.Join(s, c.Nodes[0].ID); err != nil {
 			t.Fatal(err)
@@ -353,7 +354,7 @@ func TestLearnerOfPassiveSubscriptionsIsDismissed(t *testing.T) {
 		}
 		var all []*journal
 		for i, n := range w.Nodes {
-			j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: w.s, Passive: true})
+			j := subscribe(t, n, api.SubscriptionConfig{Structure: w.s, Passive: true})
 			j.propose(fmt.Sprint("from ", i), 5)
 			all = append(all, j)
 		}
@@ -379,13 +380,13 @@ func TestSubscriberOutsideThePins(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 54)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1, PinnedDataCenters: []string{"dc1"}})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1, PinnedDataCenters: []string{"dc1"}})
 		awaitLeader(c, s)
 		n := c.Nodes[3]
 		if err := n.Host.Join(s, c.Nodes[0].ID); err != nil {
 			t.Fatal(err)
 		}
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		j.propose("a", 10)
 		c.Wait(time.Minute, "commits", func() bool { return j.count() == 10 })
 		g, ok := n.Host.Group(s)

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // grace is ReplaceAfter in these tests: longer than an election.
@@ -24,7 +25,7 @@ type ward struct {
 	s  id.Structure
 	mu sync.Mutex // guards what follows
 	// Events as they were told; journals of all subscriptions, by node.
-	events  []raftgroup.Event
+	events  []api.Event
 	began   map[*rig.Node]int
 	writers []*writer
 }
@@ -48,7 +49,7 @@ func newWard(t *testing.T, seed uint64, nodes, voters int, centers ...string) *w
 	}
 	w.Tune = func(cfg *raftgroup.Config) {
 		cfg.ReplaceAfter, cfg.CompactionTail = grace, 8
-		cfg.Events = func(e raftgroup.Event) {
+		cfg.Events = func(e api.Event) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.events = append(w.events, e)
@@ -56,13 +57,13 @@ func newWard(t *testing.T, seed uint64, nodes, voters int, centers ...string) *w
 	}
 	t.Cleanup(w.StopAll)
 	w.Net.SetLatency(10 * time.Millisecond)
-	w.Born(w.s, voters, raftgroup.Options{Voters: uint32(voters), SnapshotEntries: 200})
+	w.Born(w.s, voters, api.Options{Voters: uint32(voters), SnapshotEntries: 200})
 	awaitLeader(w.Cluster, w.s)
 	return w
 }
 
 // told counts the events of a kind.
-func (w *ward) told(kind raftgroup.EventKind) (n int) {
+func (w *ward) told(kind api.EventKind) (n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, e := range w.events {
@@ -76,7 +77,7 @@ func (w *ward) told(kind raftgroup.EventKind) (n int) {
 // write subscribes on a node and proposes from there, every 50 ms.
 func (w *ward) write(n *rig.Node) *writer {
 	w.t.Helper()
-	x := &writer{j: subscribe(w.t, n, raftgroup.SubscriptionConfig{Structure: w.s}), node: n, stop: make(chan struct{}), done: make(chan struct{})}
+	x := &writer{j: subscribe(w.t, n, api.SubscriptionConfig{Structure: w.s}), node: n, stop: make(chan struct{}), done: make(chan struct{})}
 	w.mu.Lock()
 	round := w.began[n]
 	w.began[n]++
@@ -137,7 +138,7 @@ func (w *ward) verify() {
 		close(x.stop)
 		<-x.done
 	}
-	reader := subscribe(w.t, w.alive()[0], raftgroup.SubscriptionConfig{Structure: w.s})
+	reader := subscribe(w.t, w.alive()[0], api.SubscriptionConfig{Structure: w.s})
 	if _, here := w.alive()[0].Host.Group(w.s); !here {
 		if err := w.alive()[0].Host.Join(w.s, id.Node{}); err != nil {
 			w.t.Fatal(err)
@@ -174,7 +175,7 @@ var healSteps = []struct {
 	name string
 	is   func(w *ward, dead, target *rig.Node) bool
 }{
-	{"the voter is lost", func(w *ward, _, _ *rig.Node) bool { return w.told(raftgroup.EventReplicaLost) > 0 }},
+	{"the voter is lost", func(w *ward, _, _ *rig.Node) bool { return w.told(api.EventReplicaLost) > 0 }},
 	{"the target has a replica", func(w *ward, _, target *rig.Node) bool { return target.Up() && holds(target, w.s) }},
 	{"the target is a learner", func(w *ward, _, _ *rig.Node) bool {
 		_, st, ok := leadNode(w.Cluster, w.s)
@@ -184,7 +185,7 @@ var healSteps = []struct {
 		_, st, ok := leadNode(w.Cluster, w.s)
 		return ok && st.Joint
 	}},
-	{"the voter is replaced", func(w *ward, _, _ *rig.Node) bool { return w.told(raftgroup.EventReplicaReplaced) > 0 }},
+	{"the voter is replaced", func(w *ward, _, _ *rig.Node) bool { return w.told(api.EventReplicaReplaced) > 0 }},
 }
 
 // TestReplacementDisturbed lets something happen at each step of a replacement:
@@ -268,7 +269,7 @@ func TestTwoOfFiveLost(t *testing.T) {
 		w.Nodes[(at+2)%5].Crash(1)
 		w.Nodes[(at+3)%5].Crash(1)
 		w.Wait(time.Minute, "five voters", func() bool { return w.healed(5) })
-		if n := w.told(raftgroup.EventReplicaReplaced); n != 2 {
+		if n := w.told(api.EventReplicaReplaced); n != 2 {
 			t.Errorf("told of %d replacements, want 2", n)
 		}
 		w.verify()
@@ -291,7 +292,7 @@ func TestQuorumLostAndBack(t *testing.T) {
 				t.Fatal("a replica was placed without a quorum")
 			}
 		}
-		if g, _ := w.Nodes[0].Host.Group(w.s); len(g.Status().Voters) != 3 || w.told(raftgroup.EventQuorumLost) == 0 {
+		if g, _ := w.Nodes[0].Host.Group(w.s); len(g.Status().Voters) != 3 || w.told(api.EventQuorumLost) == 0 {
 			t.Fatalf("without a quorum: %+v", g.Status())
 		}
 		w.Nodes[1].Start()
@@ -425,7 +426,7 @@ func TestRollingRestart(t *testing.T) {
 		}
 		w.Nodes[3].Stop()
 		w.Nodes[3].Start()
-		if n := w.told(raftgroup.EventReplicaLost); n != 0 {
+		if n := w.told(api.EventReplicaLost); n != 0 {
 			t.Errorf("%d replicas were given up during restarts", n)
 		}
 		t.Logf("longest pause %s", worst)
@@ -443,7 +444,7 @@ func TestReplacementIsToldOnce(t *testing.T) {
 		for i, n := range []*rig.Node{follower, leader} {
 			n.Crash(1)
 			w.Wait(time.Minute, "three voters", func() bool { return w.healed(3) })
-			if n := w.told(raftgroup.EventReplicaReplaced); n != i+1 {
+			if n := w.told(api.EventReplicaReplaced); n != i+1 {
 				t.Errorf("told of %d replacements, want %d", n, i+1)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestManyHeal loses a node with a voter of each of 80 structures: all are
@@ -22,7 +23,7 @@ func TestManyHeal(t *testing.T) {
 		w := newWard(t, 51, 5, 3)
 		x := w.write(w.Nodes[0])
 		for i := range structures {
-			w.Born(rig.Structure(uint64(100+i)), 3, raftgroup.Options{})
+			w.Born(rig.Structure(uint64(100+i)), 3, api.Options{})
 		}
 		time.Sleep(time.Second)
 		w.Nodes[2].Crash(1)
@@ -71,7 +72,7 @@ func TestSnapshotBandwidth(t *testing.T) {
 		w.Nodes[0].Start()
 		awaitLeader(w.Cluster, w.s)
 		provider := func() ([]byte, error) { return make([]byte, 4<<20), nil }
-		sub, err := w.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: w.s, Provider: provider, AllowEmpty: true})
+		sub, err := w.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: w.s, Provider: provider, AllowEmpty: true})
 		if err != nil {
 			t.Fatal(err)
 		}

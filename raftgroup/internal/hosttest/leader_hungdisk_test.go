@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -27,7 +28,7 @@ type spared struct {
 	first     *journal
 }
 
-func newSpared(t *testing.T, faulty int, wrap func(raftgroup.Network) raftgroup.Network) *spared {
+func newSpared(t *testing.T, faulty int, wrap func(api.Network) api.Network) *spared {
 	s := &spared{Cluster: rig.New(t, 4, 1), structure: rig.Structure(9)}
 	s.Tune = func(cfg *raftgroup.Config) {
 		cfg.CompactionTail, cfg.Network = 1, wrap(cfg.Network)
@@ -38,8 +39,8 @@ func newSpared(t *testing.T, faulty int, wrap func(raftgroup.Network) raftgroup.
 	}
 	s.Net.KeepOrder()
 	s.StartAll()
-	s.Born(s.structure, 3, raftgroup.Options{SnapshotEntries: 100})
-	s.first = subscribe(t, s.Nodes[2-faulty/2], raftgroup.SubscriptionConfig{Structure: s.structure})
+	s.Born(s.structure, 3, api.Options{SnapshotEntries: 100})
+	s.first = subscribe(t, s.Nodes[2-faulty/2], api.SubscriptionConfig{Structure: s.structure})
 	s.first.propose("a", 10)
 	s.Wait(time.Minute, "the first node to lead", func() bool { n, _, ok := leadNode(s.Cluster, s.structure); return ok && n == s.Nodes[0] })
 	return s
@@ -55,7 +56,7 @@ func (s *spared) replaced(by *rig.Node) bool {
 	return len(voters) == 3 && !slices.Contains(voters, by.ID)
 }
 
-func asItIs(n raftgroup.Network) raftgroup.Network { return n }
+func asItIs(n api.Network) api.Network { return n }
 
 // TestLagBehindAHungDisk: the status of a follower that can apply nothing shows how far
 // the others have come.
@@ -132,10 +133,10 @@ func TestLeadFollowsProposalsPastAHungDisk(t *testing.T) {
 			c.Add(dc)
 		}
 		disk := withFaultyLog(c, c.Nodes[1])
-		c.Born(s, 3, raftgroup.Options{})
+		c.Born(s, 3, api.Options{})
 		defer c.StopAll()
 		c.Wait(time.Minute, "the first node to lead", func() bool { return leads(c.Nodes[0], s) })
-		j := subscribe(t, c.Nodes[3], raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		j := subscribe(t, c.Nodes[3], api.SubscriptionConfig{Structure: s, Join: true})
 		j.propose("a", 1)
 		c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
 		disk.hold(func(wal.Update) bool { return true })
@@ -179,7 +180,7 @@ func TestVoterBehindASlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 1 << 20
 		line := &slowLine{rate: size / 900, limit: 2 * size}
-		s := newSpared(t, 2, func(n raftgroup.Network) raftgroup.Network { return slowLineNet{n, line} })
+		s := newSpared(t, 2, func(n api.Network) api.Network { return slowLineNet{n, line} })
 		defer s.StopAll()
 		voter := s.Nodes[2]
 		line.mu.Lock()
@@ -214,7 +215,7 @@ func TestSpareWhoseDiskHangs(t *testing.T) {
 				}
 				c.StartAll()
 				defer c.StopAll()
-				c.Born(s, 3, raftgroup.Options{})
+				c.Born(s, 3, api.Options{})
 				disk.hold(func(wal.Update) bool { return true })
 				defer disk.release()
 				c.Nodes[2].Stop()
@@ -247,7 +248,7 @@ func TestPreparedVoterWhoseDiskIsLost(t *testing.T) {
 				}
 				c.StartAll()
 				defer c.StopAll()
-				birth := c.Genesis(s, 3, raftgroup.Options{})
+				birth := c.Genesis(s, 3, api.Options{})
 				for _, n := range c.Nodes[:3] {
 					if err := n.Host.Prepare(birth); err != nil {
 						t.Fatal(err)
@@ -317,9 +318,9 @@ func TestLearnerWhoseDiskHangs(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := rig.New(t, 3, 1)
 				disk := withFaultyLog(c, c.Nodes[1])
-				s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+				s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1})
 				defer c.StopAll()
-				j := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s, Join: true})
+				j := subscribe(t, c.Nodes[1], api.SubscriptionConfig{Structure: s, Join: true})
 				j.propose("a", 1)
 				c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
 				disk.hold(func(wal.Update) bool { return true })
@@ -390,7 +391,7 @@ func TestLeaveBesideAHungLeaderOfMany(t *testing.T) {
 		c := rig.New(t, 4, 1)
 		disk := withFaultyLog(c, c.Nodes[0])
 		for i := range 80 {
-			c.Born(rig.Structure(uint64(i+1)), 3, raftgroup.Options{})
+			c.Born(rig.Structure(uint64(i+1)), 3, api.Options{})
 		}
 		defer c.StopAll()
 		awaitQuiet(c)
@@ -436,7 +437,7 @@ func TestOnlyVoterOnASlowDisk(t *testing.T) {
 				disk.LogStore, cfg.Log = cfg.Log, disk
 			}
 		}
-		c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		c.Born(rig.Structure(9), 3, api.Options{})
 		defer c.StopAll()
 		awaitQuiet(c)
 		disk.mu.Lock()

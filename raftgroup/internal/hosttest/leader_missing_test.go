@@ -8,11 +8,11 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // missing is what a group's leader says of the member on a node.
-func missing(c *rig.Cluster, s id.Structure, n *rig.Node) (m raftgroup.Missing, ok bool) {
+func missing(c *rig.Cluster, s id.Structure, n *rig.Node) (m api.Missing, ok bool) {
 	_, st, leads := leadNode(c, s)
 	for r, node := range st.Voters {
 		if leads && node == n.ID {
@@ -59,7 +59,7 @@ func TestMissingMember(t *testing.T) {
 		}
 		dead.Stop()
 		stopped := time.Now()
-		var m raftgroup.Missing
+		var m api.Missing
 		w.Wait(grace, "the leader misses it again", func() (ok bool) {
 			m, ok = missing(w.Cluster, w.s, dead)
 			return ok

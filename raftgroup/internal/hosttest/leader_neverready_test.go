@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestTargetThatNeverGetsTheSnapshot has the node that should take a lost voter's
@@ -122,7 +123,7 @@ func TestLearnerThatNeverCatchesUp(t *testing.T) {
 			}
 		}
 		behind.Start()
-		subscribe(t, behind, raftgroup.SubscriptionConfig{Structure: w.s})
+		subscribe(t, behind, api.SubscriptionConfig{Structure: w.s})
 		w.Wait(2*time.Minute, "a learner", func() bool { _, learners := voterNodes(w.Cluster, w.s); return learners == 1 })
 		net.onFetch(func(context.Context, id.Node, grouppb.FetchRequest) (io.ReadCloser, error) {
 			return nil, errors.New("a test says that it does not fit")

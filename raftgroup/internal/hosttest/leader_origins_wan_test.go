@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // leads tells whether the node leads the structure.
@@ -26,10 +27,10 @@ func TestLeadFollowsProposals(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 31)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		var journals []*journal
 		for _, n := range c.Nodes {
-			journals = append(journals, subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}))
+			journals = append(journals, subscribe(t, n, api.SubscriptionConfig{Structure: s}))
 		}
 		sent := 0
 		from := func(i int) {
@@ -68,7 +69,7 @@ func TestPreferenceKeepsTheLead(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 32)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{PreferredDataCenter: "dc1"})
+		s := c.Born(rig.Structure(9), 3, api.Options{PreferredDataCenter: "dc1"})
 		leader := -1
 		c.Wait(time.Minute, "a leader", func() bool {
 			for i, n := range c.Nodes {
@@ -78,7 +79,7 @@ func TestPreferenceKeepsTheLead(t *testing.T) {
 			}
 			return leader >= 0
 		})
-		j := subscribe(t, c.Nodes[(leader+1)%3], raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, c.Nodes[(leader+1)%3], api.SubscriptionConfig{Structure: s})
 		for range 400 {
 			j.sub.Propose() <- []byte("x")
 			time.Sleep(100 * time.Millisecond)
@@ -100,7 +101,7 @@ func TestPreferenceKeepsTheLead(t *testing.T) {
 			t.Errorf("term %d, then %d, leads %v", term, st.Term, st.IsLeader)
 		}
 		to := c.Nodes[(leader+1)%3]
-		alter(t, c.Nodes[leader], raftgroup.OptionPreferredDataCenter, raftgroup.Options{PreferredDataCenter: to.DataCenter})
+		alter(t, c.Nodes[leader], api.OptionPreferredDataCenter, api.Options{PreferredDataCenter: to.DataCenter})
 		c.Wait(2*time.Minute, "the leader where it is to be now", func() bool { return leads(to, s) })
 	})
 }
@@ -113,12 +114,12 @@ func TestPinsKeepTheLead(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 33)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
-		alter(t, c.Nodes[0], raftgroup.OptionPinnedDataCenters, raftgroup.Options{PinnedDataCenters: []string{"dc1"}})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
+		alter(t, c.Nodes[0], api.OptionPinnedDataCenters, api.Options{PinnedDataCenters: []string{"dc1"}})
 		c.Wait(time.Minute, "the leader where it is to be", func() bool { return leads(c.Nodes[0], s) })
 		g, _ := c.Nodes[0].Host.Group(s)
 		term := g.Status().Term
-		j := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, c.Nodes[1], api.SubscriptionConfig{Structure: s})
 		for range 1000 {
 			j.sub.Propose() <- []byte("x")
 			time.Sleep(100 * time.Millisecond)
@@ -149,7 +150,7 @@ func needless(t *testing.T, seed uint64, rtt time.Duration, known func(id.Node) 
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, seed)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.QuietAfter, cfg.RTT = -1, known }
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		c.Wait(time.Minute, "a leader", func() bool {
 			return slices.ContainsFunc(c.Nodes, func(n *rig.Node) bool { return leads(n, s) })
 		})
@@ -187,13 +188,13 @@ func failover(t *testing.T, seed uint64, rtt time.Duration, known func(id.Node) 
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, seed)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.RTT = known }
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		leader := -1
 		c.Wait(time.Minute, "a leader", func() bool {
 			leader = slices.IndexFunc(c.Nodes, func(n *rig.Node) bool { return leads(n, s) })
 			return leader >= 0
 		})
-		j := subscribe(t, c.Nodes[(leader+1)%3], raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, c.Nodes[(leader+1)%3], api.SubscriptionConfig{Structure: s})
 		j.sub.Propose() <- []byte("before")
 		c.Wait(time.Minute, "the first commit", func() bool { return len(j.all()) == 1 })
 		c.Net.SetLatency(rtt / 4) // up to half a round trip each way
@@ -227,7 +228,7 @@ func TestQuietOnSlowLinks(t *testing.T) {
 		c.StartAll()
 		c.Net.KeepOrder() // or some answer would come early
 		for i := range 10 {
-			c.Born(rig.Structure(uint64(i+1)), 3, raftgroup.Options{})
+			c.Born(rig.Structure(uint64(i+1)), 3, api.Options{})
 		}
 		c.Wait(time.Minute, "leaders", func() bool {
 			leaders := 0

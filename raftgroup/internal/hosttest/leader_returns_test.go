@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -80,7 +81,7 @@ func TestLeaderOnASlowDisk(t *testing.T) {
 					disks = append(disks, &pacedLog{LogStore: cfg.Log, rate: 1 << 30})
 					cfg.Log = disks[len(disks)-1]
 				}
-				var options raftgroup.Options
+				var options api.Options
 				if c.preferred {
 					options.PreferredDataCenter = "dc1"
 				}
@@ -89,7 +90,7 @@ func TestLeaderOnASlowDisk(t *testing.T) {
 				defer cluster.StopAll()
 				first := cluster.Nodes[0]
 				cluster.Wait(time.Minute, "the first node to lead", func() bool { return leads(first, s) })
-				j := subscribe(t, first, raftgroup.SubscriptionConfig{Structure: s})
+				j := subscribe(t, first, api.SubscriptionConfig{Structure: s})
 				for _, disk := range disks[:c.slow] {
 					disk.mu.Lock()
 					disk.sync = 1500 * time.Millisecond

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestLeaveSettlesThoughRaftCountsAnew has one of three nodes leave where the
@@ -19,7 +20,7 @@ func TestLeaveSettlesThoughRaftCountsAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 31)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.ElectionTicks = 9 } // a look takes five
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		leader, _ := awaitLeader(c, s)
 		goes := c.Nodes[(slices.Index(c.Nodes, leader)+1)%3]
 		began := time.Now()

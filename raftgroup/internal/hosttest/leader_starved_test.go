@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -35,9 +36,9 @@ func TestRepairWhileProposalsSwing(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := rig.New(t, 4, 31)
 				disk, spare := withFaultyLog(c, c.Nodes[2]), withFaultyLog(c, c.Nodes[3])
-				s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+				s := c.Born(rig.Structure(1), 3, api.Options{})
 				defer c.StopAll()
-				cfg := raftgroup.SubscriptionConfig{Structure: s}
+				cfg := api.SubscriptionConfig{Structure: s}
 				journals := []*journal{subscribe(t, c.Nodes[0], cfg), subscribe(t, c.Nodes[1], cfg)}
 				awaitLeader(c, s)
 				want := 3
@@ -91,7 +92,7 @@ func TestManySparesRefuse(t *testing.T) {
 				if with == "a spare elsewhere" {
 					spare = c.Add("dc1")
 				}
-				s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+				s := c.Born(rig.Structure(9), 3, api.Options{})
 				defer c.StopAll()
 				awaitLeader(c, s)
 				if with == "a leave" {
@@ -129,7 +130,7 @@ func TestLeaveBesideAGhostWhoseNodeRefuses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 5, 1)
-		s := c.Born(rig.Structure(9), 5, raftgroup.Options{Voters: 5})
+		s := c.Born(rig.Structure(9), 5, api.Options{Voters: 5})
 		defer c.StopAll()
 		awaitQuiet(c)
 		ghost := c.Nodes[4]
@@ -181,10 +182,10 @@ func newSlowSpare(t *testing.T, size int, slow func(io.Reader) io.Reader, more .
 		cfg.Network = net
 	}
 	w.disk = withFaultyLog(w.Cluster, w.Nodes[3])
-	w.Born(w.s, 3, raftgroup.Options{SnapshotEntries: 100})
+	w.Born(w.s, 3, api.Options{SnapshotEntries: 100})
 	t.Cleanup(w.StopAll)
 	state := []byte(strings.Repeat("x", size) + "\n")
-	w.first = subscribe(t, w.Nodes[0], raftgroup.SubscriptionConfig{Structure: w.s, AllowEmpty: true, Provider: func() ([]byte, error) { return state, nil }})
+	w.first = subscribe(t, w.Nodes[0], api.SubscriptionConfig{Structure: w.s, AllowEmpty: true, Provider: func() ([]byte, error) { return state, nil }})
 	w.first.propose("a", 150)
 	w.Wait(time.Minute, "a snapshot", func() bool { return w.Nodes[0].Host.Groups()[0].Snapshot.Index > 0 })
 	return w
@@ -279,9 +280,9 @@ func TestPlacementBesideManyInquiries(t *testing.T) {
 		c.Wrap = func(n *rig.Node) rig.Handler { return tardyInquiries{n.Host} }
 		disk := withFaultyLog(c, c.Nodes[2])
 		for i := range 100 {
-			c.Born(rig.Structure(uint64(i+1)), 3, raftgroup.Options{})
+			c.Born(rig.Structure(uint64(i+1)), 3, api.Options{})
 		}
-		other := c.Born(rig.Structure(200), 1, raftgroup.Options{Voters: 1})
+		other := c.Born(rig.Structure(200), 1, api.Options{Voters: 1})
 		defer c.StopAll()
 		awaitQuiet(c)
 		disk.refuse(wal.ErrFailed)
@@ -301,10 +302,10 @@ func TestSnapshotsAndExpiryWhileProposalsSwing(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				c := rig.New(t, 4, 31)
-				s := c.Born(rig.Structure(1), 3, raftgroup.Options{SnapshotEntries: 100})
+				s := c.Born(rig.Structure(1), 3, api.Options{SnapshotEntries: 100})
 				defer c.StopAll()
 				var fails atomic.Bool
-				cfg := raftgroup.SubscriptionConfig{Structure: s, Join: true, AllowEmpty: true, Provider: func() ([]byte, error) {
+				cfg := api.SubscriptionConfig{Structure: s, Join: true, AllowEmpty: true, Provider: func() ([]byte, error) {
 					if fails.Swap(false) {
 						return nil, errors.New("a test says so")
 					}
@@ -355,7 +356,7 @@ func TestLeaderIsAskedPastADeafNode(t *testing.T) {
 		c := rig.New(t, 4, 1)
 		first := c.Nodes[1]
 		withDeaf(c, first)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		defer c.StopAll()
 		awaitLeader(c, s)
 		_, st, _ := leadNode(c, s)

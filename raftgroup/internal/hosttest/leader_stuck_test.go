@@ -8,7 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestLeadDoesNotSwing has all proposals come from a data center with two
@@ -27,8 +27,8 @@ func TestLeadDoesNotSwing(t *testing.T) {
 				for _, dc := range []string{"dc1", "dc2", "dc2"} {
 					c.Add(dc).Start()
 				}
-				s := c.Born(rig.Structure(9), 3, raftgroup.Options{PreferredDataCenter: want})
-				l := startLoad(subscribe(t, c.Nodes[from], raftgroup.SubscriptionConfig{Structure: s}))
+				s := c.Born(rig.Structure(9), 3, api.Options{PreferredDataCenter: want})
+				l := startLoad(subscribe(t, c.Nodes[from], api.SubscriptionConfig{Structure: s}))
 				c.Wait(2*time.Minute, "the lead where the proposals come from", func() bool {
 					leader, _, ok := leadNode(c, s)
 					return ok && leader.DataCenter == "dc2"

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestLearnerThatTheNextLeaderCannotServe: a leader that still has the whole log takes a learner on, and dies before
@@ -34,7 +35,7 @@ func TestLearnerThatTheNextLeaderCannotServe(t *testing.T) {
 				cfg.Network = net
 			}
 		}
-		cfg := raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 20})}
+		cfg := api.SubscriptionConfig{Structure: c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 20})}
 		j := subscribe(t, maker, cfg)
 		proposeSingly(c, j, 30)
 		close(j.sub.Propose())

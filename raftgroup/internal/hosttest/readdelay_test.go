@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestReadDelayBesideFaults(t *testing.T) {
@@ -18,7 +18,7 @@ func TestReadDelayBesideFaults(t *testing.T) {
 		n.FS.SetCapacity(24 << 20)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		change := raftgroup.OptionsChange{Options: raftgroup.Options{ReadDelay: delay}, Fields: []raftgroup.Option{raftgroup.OptionReadDelay}}
+		change := api.OptionsChange{Options: api.Options{ReadDelay: delay}, Fields: []api.Option{api.OptionReadDelay}}
 		if _, err := n.Host.Alter(ctx, s, change); err != nil {
 			t.Fatal(err)
 		}
@@ -28,14 +28,14 @@ func TestReadDelayBesideFaults(t *testing.T) {
 		}
 	})
 	inBubble(t, "a state machine fails before a committed change", func(t *testing.T) {
-		_, _, ls := ledgers(t, raftgroup.Options{ReadDelay: delay})
+		_, _, ls := ledgers(t, api.Options{ReadDelay: delay})
 		l := ls[0]
 		l.panicAt("bad")
 		if err := l.sub.Send(t.Context(), []byte("bad")); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(delay / 2)
-		if _, err := l.sub.ProposeAndWait(t.Context(), []byte("hidden")); !errors.Is(err, raftgroup.ErrOutcomeUnknown) || errors.Is(err, raftgroup.ErrNoResult) {
+		if _, err := l.sub.ProposeAndWait(t.Context(), []byte("hidden")); !errors.Is(err, api.ErrOutcomeUnknown) || errors.Is(err, api.ErrNoResult) {
 			t.Errorf("a change that reads may still miss: %v", err)
 		}
 	})

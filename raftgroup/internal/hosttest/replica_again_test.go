@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -25,7 +26,7 @@ type again struct {
 // newAgain has the replica start again as soon as refusal lets it.
 func newAgain(t *testing.T, refusal func(wal.Update) error) *again {
 	t.Helper()
-	a := &again{rotten: newRotten(t, raftgroup.Options{}), faulty: &faultyLog{}}
+	a := &again{rotten: newRotten(t, api.Options{}), faulty: &faultyLog{}}
 	a.propose(50)
 	a.rot()
 	a.victim.Stop()
@@ -43,7 +44,7 @@ func newAgain(t *testing.T, refusal func(wal.Update) error) *again {
 	a.victim.Start()
 	a.old, _ = a.victim.Host.Group(rig.Structure(9))
 	a.j = newJournal(t)
-	a.j.subscribe(a.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)})
+	a.j.subscribe(a.victim, api.SubscriptionConfig{Structure: rig.Structure(9)})
 	return a
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -105,7 +106,7 @@ func (w *badWeather) start(n *rig.Node) {
 	if n != w.Nodes[2] {
 		j := newJournal(w.T)
 		j.stops = true
-		j.subscribe(n, raftgroup.SubscriptionConfig{Structure: w.structure})
+		j.subscribe(n, api.SubscriptionConfig{Structure: w.structure})
 		w.subs[n] = j
 	}
 }
@@ -133,7 +134,7 @@ func TestCatchUpAfterBadWeather(t *testing.T) {
 					})
 					w.logs[cfg.Node], cfg.Log, cfg.Network = log, log, net
 				}
-				w.Born(w.structure, 3, raftgroup.Options{SnapshotEntries: 50})
+				w.Born(w.structure, 3, api.Options{SnapshotEntries: 50})
 				w.Nodes[0].Stop()
 				w.start(w.Nodes[0])
 				var down *rig.Node

@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // BenchmarkCreate has one node get so many groups, one after the other. The time
@@ -22,7 +23,7 @@ func BenchmarkCreate(b *testing.B) {
 				h := c.Nodes[0].Host
 				began := time.Now()
 				for i := range n {
-					g := c.Genesis(rig.Structure(uint64(i+1)), 1, raftgroup.Options{Voters: 1})
+					g := c.Genesis(rig.Structure(uint64(i+1)), 1, api.Options{Voters: 1})
 					if err := h.Prepare(g); err != nil {
 						b.Fatal(err)
 					}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -28,8 +29,8 @@ func TestTwoReplicasOnANode(t *testing.T) {
 				cfg.Log = faulty
 			}
 		}
-		c.Born(s, 3, raftgroup.Options{})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		c.Born(s, 3, api.Options{})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		first.propose("a", 10)
 		c.Wait(time.Minute, "ten", func() bool { return first.count() == 10 })
 		faulty.refuseSome(func(u wal.Update) error {
@@ -58,9 +59,9 @@ func TestTwoReplicasOnANode(t *testing.T) {
 			t.Fatalf("%d replicas here", n)
 		}
 		at, _ := victim.Host.Group(s)
-		early := subscribe(t, victim, raftgroup.SubscriptionConfig{Structure: s})
+		early := subscribe(t, victim, api.SubscriptionConfig{Structure: s})
 		c.Wait(2*time.Minute, "the old one is gone", func() bool { return len(victim.Host.Groups()) == 1 })
-		late := subscribe(t, victim, raftgroup.SubscriptionConfig{Structure: s})
+		late := subscribe(t, victim, api.SubscriptionConfig{Structure: s})
 		first.propose("b", 10)
 		c.Wait(time.Minute, "all of them", func() bool { return early.count() == 20 && late.count() == 20 })
 		g, here := victim.Host.Group(s)

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -50,10 +51,10 @@ func TestEndGroup(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 5)
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(7), 3, api.Options{})
 		var js []*journal
 		for _, n := range c.Nodes[:3] {
-			js = append(js, subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}))
+			js = append(js, subscribe(t, n, api.SubscriptionConfig{Structure: s}))
 		}
 		js[0].propose("before", 100)
 		c.Wait(time.Minute, "commits", func() bool { return js[0].count() == 100 && js[1].count() == 100 && js[2].count() == 100 })
@@ -79,14 +80,14 @@ func TestEndGroup(t *testing.T) {
 			}
 		}
 		for _, j := range js {
-			j.ended(c, raftgroup.ErrDeleted)
+			j.ended(c, api.ErrDeleted)
 		}
 		same(t, js...)
 		if js[0].count() <= 100 {
 			t.Error("nothing was committed while it was deleted")
 		}
-		late := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
-		if _, err := c.Nodes[0].Host.Alter(ctx, s, raftgroup.OptionsChange{Options: raftgroup.Options{Voters: 5}, Fields: []raftgroup.Option{raftgroup.OptionVoters}}); !errors.Is(err, raftgroup.ErrDeleted) {
+		late := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
+		if _, err := c.Nodes[0].Host.Alter(ctx, s, api.OptionsChange{Options: api.Options{Voters: 5}, Fields: []api.Option{api.OptionVoters}}); !errors.Is(err, api.ErrDeleted) {
 			t.Errorf("alter what was deleted: %v", err)
 		}
 		key := id.Group{Structure: s, Incarnation: id.Incarnation{Birth: born}}
@@ -104,7 +105,7 @@ func TestEndGroup(t *testing.T) {
 			}
 		}
 		c.Nodes[0].Host.GiveUp(s, surely)
-		late.ended(c, raftgroup.ErrDeleted)
+		late.ended(c, api.ErrDeleted)
 	})
 }
 
@@ -114,8 +115,8 @@ func TestEndOfWhatIsAway(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 6)
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
-		j := subscribe(t, c.Nodes[2], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(7), 3, api.Options{})
+		j := subscribe(t, c.Nodes[2], api.SubscriptionConfig{Structure: s})
 		j.propose("a", 10)
 		c.Wait(time.Minute, "commits", func() bool { return j.count() == 10 })
 		for _, n := range c.Nodes[:2] {
@@ -132,11 +133,11 @@ func TestEndOfWhatIsAway(t *testing.T) {
 		if err := c.Nodes[2].Host.RemoveEnded(ctx, key); err != nil {
 			t.Fatal(err)
 		}
-		j.ended(c, raftgroup.ErrDeleted)
+		j.ended(c, api.ErrDeleted)
 		lost := 0
 		for _, err := range j.errors() {
-			var p *raftgroup.ProposalError
-			if errors.As(err, &p) && (errors.Is(err, raftgroup.ErrOutcomeUnknown) || errors.Is(err, raftgroup.ErrNeverCommitted)) {
+			var p *api.ProposalError
+			if errors.As(err, &p) && (errors.Is(err, api.ErrOutcomeUnknown) || errors.Is(err, api.ErrNeverCommitted)) {
 				lost++
 			}
 		}
@@ -152,18 +153,18 @@ func TestAlter(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 5)
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{SnapshotEntries: 50})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(7), 3, api.Options{SnapshotEntries: 50})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		j.propose("a", 10)
 		c.Wait(time.Minute, "commits", func() bool { return j.count() == 10 })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		change := raftgroup.OptionsChange{Options: raftgroup.Options{PreferredDataCenter: "dc2"}, Fields: []raftgroup.Option{raftgroup.OptionPreferredDataCenter}}
+		change := api.OptionsChange{Options: api.Options{PreferredDataCenter: "dc2"}, Fields: []api.Option{api.OptionPreferredDataCenter}}
 		opt, err := c.Nodes[3].Host.Alter(ctx, s, change, c.Nodes[1].ID)
 		if err != nil || opt.PreferredDataCenter != "dc2" || opt.Voters != 3 || opt.SnapshotEntries != 50 {
 			t.Fatalf("%+v, %v", opt, err)
 		}
-		if _, err := c.Nodes[3].Host.Alter(ctx, s, raftgroup.OptionsChange{Options: raftgroup.Options{Voters: 4}, Fields: []raftgroup.Option{raftgroup.OptionVoters}}); !errors.Is(err, raftgroup.ErrInvalidOptions) {
+		if _, err := c.Nodes[3].Host.Alter(ctx, s, api.OptionsChange{Options: api.Options{Voters: 4}, Fields: []api.Option{api.OptionVoters}}); !errors.Is(err, api.ErrInvalidOptions) {
 			t.Fatalf("four voters: %v", err)
 		}
 		j.propose("b", 200)
@@ -196,14 +197,14 @@ func TestAlterAfterCreatedAnew(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 5)
-		s := c.Born(rig.Structure(7), 1, raftgroup.Options{Voters: 1})
+		s := c.Born(rig.Structure(7), 1, api.Options{Voters: 1})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		born := birth(t, c.Nodes[0], s)
 		if err := c.Nodes[0].Host.EndGroup(ctx, s, born); err != nil {
 			t.Fatal(err)
 		}
-		next := c.Genesis(s, 1, raftgroup.Options{Voters: 1})
+		next := c.Genesis(s, 1, api.Options{Voters: 1})
 		next.Token[0]++
 		next.Members = map[id.Replica]id.Node{1: c.Nodes[1].ID}
 		if err := c.Nodes[1].Host.Prepare(next); err != nil {
@@ -216,7 +217,7 @@ func TestAlterAfterCreatedAnew(t *testing.T) {
 			g, ok := c.Nodes[1].Host.Group(s)
 			return ok && g.Status().IsLeader
 		})
-		change := raftgroup.OptionsChange{Options: raftgroup.Options{PreferredDataCenter: "dc2"}, Fields: []raftgroup.Option{raftgroup.OptionPreferredDataCenter}}
+		change := api.OptionsChange{Options: api.Options{PreferredDataCenter: "dc2"}, Fields: []api.Option{api.OptionPreferredDataCenter}}
 		if opt, err := c.Nodes[2].Host.Alter(ctx, s, change, c.Nodes[0].ID, c.Nodes[1].ID); err != nil || opt.PreferredDataCenter != "dc2" {
 			t.Errorf("%+v, %v", opt, err)
 		}
@@ -230,10 +231,10 @@ func TestProposedAfterTheEnd(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 1, api.Options{})
 		j := newJournal(t)
 		j.gate = make(chan struct{})
-		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, Window: 1 << 10})
+		j.subscribe(c.Nodes[0], api.SubscriptionConfig{Structure: s, Window: 1 << 10})
 		first := 400 // more than lie in the commit channel
 		for i := range first {
 			j.sub.Propose() <- fmt.Appendf(nil, "a-%d", i)
@@ -256,7 +257,7 @@ func TestProposedAfterTheEnd(t *testing.T) {
 		<-j.done
 		told := make(map[string]bool)
 		for _, err := range j.errors() {
-			if p := (*raftgroup.ProposalError)(nil); errors.As(err, &p) && errors.Is(err, raftgroup.ErrNeverCommitted) && errors.Is(err, raftgroup.ErrDeleted) {
+			if p := (*api.ProposalError)(nil); errors.As(err, &p) && errors.Is(err, api.ErrNeverCommitted) && errors.Is(err, api.ErrDeleted) {
 				told[string(p.Proposal)] = true
 			}
 		}
@@ -274,17 +275,17 @@ func TestSubscribeAsItIsDeleted(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		n, slow := c.Nodes[0], &faultyLog{}
 		c.Tune = func(cfg *raftgroup.Config) { slow.Log, cfg.Log = n.Log, slow }
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 1, api.Options{})
 		awaitLeader(c, s)
 		slow.hold(func(u wal.Update) bool { return len(u.Entries) > 0 })
 		if err := commitDeleted(n.Host, s); err != nil {
 			t.Fatal(err)
 		}
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		synctest.Wait()
 		slow.release()
 		<-j.done
-		if errs := j.errors(); len(errs) != 1 || !errors.Is(errs[0], raftgroup.ErrDeleted) {
+		if errs := j.errors(); len(errs) != 1 || !errors.Is(errs[0], api.ErrDeleted) {
 			t.Errorf("told %v", errs)
 		}
 	})
@@ -295,7 +296,7 @@ func TestDeleteWithOldHints(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 2, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1})
 		var hints []id.Node
 		for i := range 20 {
 			hints = append(hints, id.Node{1, byte(i)})
@@ -313,7 +314,7 @@ func TestAlterBehindADeletion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		h := c.Nodes[0].Host
 		c.Wait(time.Minute, "the lead", func() bool { return h.Groups()[0].IsLeader && h.Groups()[0].Applied > 0 })
 		c.Partition(c.Nodes[:1], c.Nodes[1:]) // until both are proposed
@@ -321,8 +322,8 @@ func TestAlterBehindADeletion(t *testing.T) {
 		if err := commitDeleted(h, s); err != nil {
 			t.Fatal(err)
 		}
-		_, err := h.Alter(t.Context(), s, raftgroup.OptionsChange{Fields: []raftgroup.Option{raftgroup.OptionPreferredDataCenter}})
-		if !errors.Is(err, raftgroup.ErrDeleted) || errors.Is(err, raftgroup.ErrInvalidOptions) {
+		_, err := h.Alter(t.Context(), s, api.OptionsChange{Fields: []api.Option{api.OptionPreferredDataCenter}})
+		if !errors.Is(err, api.ErrDeleted) || errors.Is(err, api.ErrInvalidOptions) {
 			t.Errorf("altered: %v", err)
 		}
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // rotOnly makes a log of which one entry cannot be read, once that is stored in the result.
@@ -38,9 +39,9 @@ func TestOwnSnapshotMendsALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, rot := rig.New(t, 3, 1), make(map[id.Node]*atomic.Uint64)
 		c.Tune = func(cfg *raftgroup.Config) { rot[cfg.Node] = rotOnly(cfg) }
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 20})
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 20})
 		leader, _ := awaitLeader(c, s)
-		j, others := subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: s}), but(c, leader)
+		j, others := subscribe(t, leader, api.SubscriptionConfig{Structure: s}), but(c, leader)
 		others[0].Stop()
 		proposeSingly(c, j, 30)
 		c.Wait(time.Minute, "a snapshot", func() bool { return leader.Host.Groups()[0].Snapshot.Index > 0 })
@@ -58,7 +59,7 @@ func TestTwoRottenLogsMendEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, rot := rig.New(t, 2, 1), make(map[id.Node]*atomic.Uint64)
 		c.Tune = func(cfg *raftgroup.Config) { rot[cfg.Node] = rotOnly(cfg) }
-		cfg := raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(9), 2, raftgroup.Options{})}
+		cfg := api.SubscriptionConfig{Structure: c.Born(rig.Structure(9), 2, api.Options{})}
 		j := subscribe(t, c.Nodes[0], cfg)
 		proposeSingly(c, j, 20)
 		rot[c.Nodes[0].ID].Store(13)
@@ -73,7 +74,7 @@ func TestTwoRottenLogsMendEachOther(t *testing.T) {
 func TestRepairAsksForASnapshotThatWasGivenUp(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{SnapshotEntries: 100})
+		r := newRotten(t, api.Options{SnapshotEntries: 100})
 		r.victim.Stop()
 		net, tune := &faultyNet{}, r.Tune
 		r.Tune = func(cfg *raftgroup.Config) {
@@ -92,7 +93,7 @@ func TestRepairAsksForASnapshotThatWasGivenUp(t *testing.T) {
 		time.Sleep(5 * time.Minute) // virtual
 		mended.Store(true)
 		r.rot()
-		r.whole(subscribe(t, r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)}))
+		r.whole(subscribe(t, r.victim, api.SubscriptionConfig{Structure: rig.Structure(9)}))
 	})
 }
 
@@ -108,7 +109,7 @@ func TestNoRepairForAnothersSake(t *testing.T) {
 				cfg.Network = &faultyNet{Network: cfg.Network, answer: func(_ uint16, data []byte) ([]byte, error) { calls.Add(1); return data, nil }}
 			}
 		}
-		cfg := raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(9), 2, raftgroup.Options{})}
+		cfg := api.SubscriptionConfig{Structure: c.Born(rig.Structure(9), 2, api.Options{})}
 		proposeSingly(c, subscribe(t, c.Nodes[0], cfg), 20)
 		for _, index := range rot {
 			index.Store(10)

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -41,7 +42,7 @@ func TestReplicaWhoseColdStoreIsLost(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{})
+		r := newRotten(t, api.Options{})
 		const large = 20
 		for range large {
 			r.first.sub.Propose() <- make([]byte, 1<<20)
@@ -52,7 +53,7 @@ func TestReplicaWhoseColdStoreIsLost(t *testing.T) {
 		r.loseCold()
 		r.victim.Start()
 		again := newJournal(t)
-		again.subscribe(r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)})
+		again.subscribe(r.victim, api.SubscriptionConfig{Structure: rig.Structure(9)})
 		r.propose(10)
 		r.Wait(time.Minute, "a subscriber on the node whose cold store was lost has all", func() bool { return again.count() == r.first.count() })
 		same(t, r.first, again)
@@ -68,7 +69,7 @@ func TestRepairAmidATransfer(t *testing.T) {
 	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{SnapshotEntries: 100})
+		r := newRotten(t, api.Options{SnapshotEntries: 100})
 		r.victim.Stop()
 		net, tune := &faultyNet{}, r.Tune
 		r.Tune = func(cfg *raftgroup.Config) {
@@ -128,10 +129,10 @@ func TestManyReplicasWhoseColdStoreIsLost(t *testing.T) {
 	t.Parallel()
 	const more = 100
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{})
+		r := newRotten(t, api.Options{})
 		for i := range uint64(more) {
-			s := r.Born(rig.Structure(100+i), 3, raftgroup.Options{})
-			subscribe(t, r.leader, raftgroup.SubscriptionConfig{Structure: s}).propose("a", 5)
+			s := r.Born(rig.Structure(100+i), 3, api.Options{})
+			subscribe(t, r.leader, api.SubscriptionConfig{Structure: s}).propose("a", 5)
 		}
 		time.Sleep(10 * time.Second)
 		const large = 6 // what comes before that is not in the newest segment, which does not go to the cold store
@@ -150,7 +151,7 @@ func TestManyReplicasWhoseColdStoreIsLost(t *testing.T) {
 		r.victim.Start()
 		r.Wait(30*time.Second, "all replicas to go on", func() bool {
 			all := r.victim.Host.Groups()
-			return len(all) == 1+more && !slices.ContainsFunc(all, func(st raftgroup.GroupStatus) bool { return st.Failed || st.Applied == 0 })
+			return len(all) == 1+more && !slices.ContainsFunc(all, func(st api.GroupStatus) bool { return st.Failed || st.Applied == 0 })
 		})
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestTermBehindAFetchedSnapshot: a replica that starts behind a snapshot which it has fetched by itself
@@ -15,8 +16,8 @@ import (
 func TestTermBehindAFetchedSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{SnapshotEntries: 20})
-		status := func(n *rig.Node) raftgroup.GroupStatus { st, _ := n.Host.GroupStatus(rig.Structure(9)); return st }
+		r := newRotten(t, api.Options{SnapshotEntries: 20})
+		status := func(n *rig.Node) api.GroupStatus { st, _ := n.Host.GroupStatus(rig.Structure(9)); return st }
 		for range 40 {
 			r.propose(1)
 		}

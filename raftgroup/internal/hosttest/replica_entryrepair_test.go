@@ -16,12 +16,13 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
 // rottenLog is a log some of whose entries cannot be read.
 type rottenLog struct {
-	raftgroup.LogStore
+	api.LogStore
 	from, to *atomic.Uint64 // the rotten ones, both inclusive
 	hits     *atomic.Int64
 }
@@ -51,7 +52,7 @@ type rotten struct {
 	hits     atomic.Int64
 }
 
-func newRotten(t *testing.T, opt raftgroup.Options) *rotten {
+func newRotten(t *testing.T, opt api.Options) *rotten {
 	t.Helper()
 	r := &rotten{Cluster: rig.New(t, 3, 1)}
 	r.leader, r.victim = r.Nodes[0], r.Nodes[2]
@@ -64,7 +65,7 @@ func newRotten(t *testing.T, opt raftgroup.Options) *rotten {
 	}
 	r.Born(rig.Structure(9), 3, opt)
 	r.first = newJournal(t)
-	r.first.subscribe(r.leader, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)})
+	r.first.subscribe(r.leader, api.SubscriptionConfig{Structure: rig.Structure(9)})
 	return r
 }
 
@@ -146,11 +147,11 @@ func (r *rotten) whole(j *journal) {
 func TestRottenEntriesAreFetchedAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{})
+		r := newRotten(t, api.Options{})
 		r.propose(50)
 		r.rot()
 		late := newJournal(t)
-		late.subscribe(r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)})
+		late.subscribe(r.victim, api.SubscriptionConfig{Structure: rig.Structure(9)})
 		r.whole(late)
 	})
 }
@@ -160,13 +161,13 @@ func TestRottenEntriesAreFetchedAgain(t *testing.T) {
 func TestReplicaStartsOverRottenEntries(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{})
+		r := newRotten(t, api.Options{})
 		r.propose(50)
 		r.rot()
 		r.victim.Stop()
 		r.victim.Start()
 		again := newJournal(t)
-		again.subscribe(r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)})
+		again.subscribe(r.victim, api.SubscriptionConfig{Structure: rig.Structure(9)})
 		r.propose(10)
 		r.whole(again)
 	})
@@ -176,7 +177,7 @@ func TestReplicaStartsOverRottenEntries(t *testing.T) {
 func TestStopRecordsTheCommitIndex(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{})
+		r := newRotten(t, api.Options{})
 		r.propose(50)
 		r.awaitVictim()
 		before := r.victim.Host.Groups()[0].Commit
@@ -194,7 +195,7 @@ func TestStopRecordsTheCommitIndex(t *testing.T) {
 func TestReplicaGoesOnWhenItsDiskDoes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{})
+		r := newRotten(t, api.Options{})
 		r.propose(50)
 		r.rot()
 		r.victim.Stop()
@@ -203,14 +204,14 @@ func TestReplicaGoesOnWhenItsDiskDoes(t *testing.T) {
 			r.Net.Cut(r.victim.ID, n.ID)
 		}
 		r.victim.Start()
-		status := func() raftgroup.GroupStatus {
+		status := func() api.GroupStatus {
 			for _, st := range r.victim.Host.Groups() {
 				return st
 			}
-			return raftgroup.GroupStatus{Failed: true} // between the one that stopped and the one that goes on
+			return api.GroupStatus{Failed: true} // between the one that stopped and the one that goes on
 		}
 		late := newJournal(t)
-		late.subscribe(r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)})
+		late.subscribe(r.victim, api.SubscriptionConfig{Structure: rig.Structure(9)})
 		r.Wait(time.Minute, "a rotten entry to be read", func() bool { return r.hits.Load() > 0 })
 		time.Sleep(time.Minute)
 		r.from.Store(math.MaxUint64)
@@ -232,7 +233,7 @@ func TestReplicaStartsBehindNewerSnapshot(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
-				r := newRotten(t, raftgroup.Options{SnapshotEntries: 20})
+				r := newRotten(t, api.Options{SnapshotEntries: 20})
 				for range 40 {
 					r.propose(1)
 				}
@@ -254,7 +255,7 @@ func TestReplicaStartsBehindNewerSnapshot(t *testing.T) {
 				r.Wait(time.Minute, "newer snapshots", func() bool { return held(r.leader) > old+40 && held(r.Nodes[1]) > old+40 })
 				r.victim.Start()
 				again := newJournal(t)
-				again.subscribe(r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)})
+				again.subscribe(r.victim, api.SubscriptionConfig{Structure: rig.Structure(9)})
 				r.propose(10)
 				r.whole(again)
 			})
@@ -276,7 +277,7 @@ func TestSessionThatASnapshotHasOpened(t *testing.T) {
 }
 
 func sessionThatASnapshotHasOpened(t *testing.T, seeded bool) {
-	r := newRotten(t, raftgroup.Options{SnapshotEntries: 20})
+	r := newRotten(t, api.Options{SnapshotEntries: 20})
 	s := rig.Structure(9)
 	for range 30 {
 		r.propose(1)
@@ -287,7 +288,7 @@ func sessionThatASnapshotHasOpened(t *testing.T, seeded bool) {
 	}
 	sessions := g.Status().Sessions
 	late := newJournal(t)
-	late.subscribe(r.victim, raftgroup.SubscriptionConfig{Structure: s})
+	late.subscribe(r.victim, api.SubscriptionConfig{Structure: s})
 	r.Wait(time.Minute, "a session", func() bool { return g.Status().Sessions > sessions })
 	opened := g.Status().Applied
 	for range 60 {
@@ -332,10 +333,10 @@ func sessionThatASnapshotHasOpened(t *testing.T, seeded bool) {
 func TestProposalsAfterARepair(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{})
+		r := newRotten(t, api.Options{})
 		r.propose(10)
 		j := newJournal(t)
-		j.subscribe(r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)})
+		j.subscribe(r.victim, api.SubscriptionConfig{Structure: rig.Structure(9)})
 		sent := 0
 		propose := func() {
 			j.sub.Propose() <- fmt.Appendf(nil, "v-%d", sent)
@@ -372,9 +373,9 @@ func TestProposalsAfterARepair(t *testing.T) {
 		same(t, r.first, j)
 		reported, delivered := make(map[string]bool), make(map[string]int)
 		for _, err := range j.errors() {
-			var p *raftgroup.ProposalError
+			var p *api.ProposalError
 			if errors.As(err, &p) {
-				reported[string(p.Proposal)] = errors.Is(err, raftgroup.ErrNeverCommitted)
+				reported[string(p.Proposal)] = errors.Is(err, api.ErrNeverCommitted)
 			}
 		}
 		next := 0
@@ -415,12 +416,12 @@ func TestSessionOnAReplicaThatWaitsForItsSnapshot(t *testing.T) {
 }
 
 func sessionOnAReplicaThatWaits(t *testing.T, givenUp bool) {
-	r := newRotten(t, raftgroup.Options{SnapshotEntries: 20})
+	r := newRotten(t, api.Options{SnapshotEntries: 20})
 	for range 40 {
 		r.propose(1)
 	}
 	j := newJournal(t)
-	j.subscribe(r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)})
+	j.subscribe(r.victim, api.SubscriptionConfig{Structure: rig.Structure(9)})
 	j.propose("v", 1)
 	r.Wait(time.Minute, "its first change", func() bool { return j.count() == 41 })
 	g, _ := r.victim.Host.Group(rig.Structure(9))
@@ -450,7 +451,7 @@ func sessionOnAReplicaThatWaits(t *testing.T, givenUp bool) {
 	same(t, r.first, j)
 	told := 0
 	for _, err := range j.errors() {
-		if p := (*raftgroup.ProposalError)(nil); errors.As(err, &p) {
+		if p := (*api.ProposalError)(nil); errors.As(err, &p) {
 			told++
 		}
 	}
@@ -468,18 +469,18 @@ func sessionOnAReplicaThatWaits(t *testing.T, givenUp bool) {
 func TestSnapshotMadeWhileTheReplicaWaitsForAnother(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{SnapshotEntries: 20})
+		r := newRotten(t, api.Options{SnapshotEntries: 20})
 		for range 40 {
 			r.propose(1)
 		}
-		status := func() raftgroup.GroupStatus { return r.victim.Host.Groups()[0] }
+		status := func() api.GroupStatus { return r.victim.Host.Groups()[0] }
 		r.Wait(time.Minute, "a snapshot", func() bool { return status().Snapshot.Index > 0 })
 		made := status().Snapshot
 		r.loseSnapshots()
 		r.victim.Stop()
 		r.Partition(r.Nodes[:2])
 		r.victim.Start()
-		if role := status().Role; role != raftgroup.RoleAwaitingSnapshot {
+		if role := status().Role; role != api.RoleAwaitingSnapshot {
 			t.Fatalf("it is %s", role)
 		}
 		offerBase(r.victim.Host, rig.Structure(9))
@@ -490,6 +491,6 @@ func TestSnapshotMadeWhileTheReplicaWaitsForAnother(t *testing.T) {
 			t.Errorf("it has stopped: %v", st.LastError)
 		}
 		r.Partition()
-		r.Wait(time.Minute, "it to go on", func() bool { return status().Role == raftgroup.RoleFollower })
+		r.Wait(time.Minute, "it to go on", func() bool { return status().Role == api.RoleFollower })
 	})
 }

@@ -10,11 +10,12 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // thinCalls is a network on which answers come at so many bytes a second.
 type thinCalls struct {
-	raftgroup.Network
+	api.Network
 	rate time.Duration
 }
 
@@ -33,7 +34,7 @@ func TestRottenEntryOverAThinLink(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r := newRotten(t, raftgroup.Options{})
+		r := newRotten(t, api.Options{})
 		r.first.sub.Propose() <- make([]byte, 8<<20)
 		r.Wait(time.Minute, "the large change", func() bool { return r.victim.Host.Groups()[0].Commits == 1 })
 		r.rot()
@@ -44,6 +45,6 @@ func TestRottenEntryOverAThinLink(t *testing.T) {
 			cfg.Network = thinCalls{cfg.Network, 1 << 20}
 		}
 		r.victim.Start()
-		r.whole(subscribe(t, r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)}))
+		r.whole(subscribe(t, r.victim, api.SubscriptionConfig{Structure: rig.Structure(9)}))
 	})
 }

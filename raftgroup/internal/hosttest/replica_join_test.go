@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -46,9 +47,9 @@ func found(t *testing.T, seed uint64) *founded {
 		}
 	}
 	f.Nodes[0].Start()
-	f.Born(f.structure, 1, raftgroup.Options{Voters: 1, SnapshotEntries: 100})
+	f.Born(f.structure, 1, api.Options{Voters: 1, SnapshotEntries: 100})
 	f.first = newJournal(t, strings.Repeat("x", 2<<20))
-	f.first.subscribe(f.Nodes[0], raftgroup.SubscriptionConfig{Structure: f.structure})
+	f.first.subscribe(f.Nodes[0], api.SubscriptionConfig{Structure: f.structure})
 	f.first.propose("a", 150)
 	f.Wait(time.Minute, "a snapshot", func() bool { return f.Nodes[0].Host.Groups()[0].Snapshot.Index > 0 })
 	return f
@@ -80,7 +81,7 @@ func TestJoinStartsWhatWasPrepared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		c.StartAll()
-		g := c.Genesis(rig.Structure(9), 3, raftgroup.Options{})
+		g := c.Genesis(rig.Structure(9), 3, api.Options{})
 		for _, n := range c.Nodes {
 			if err := n.Host.Prepare(g); err != nil {
 				t.Fatal(err)
@@ -294,8 +295,8 @@ func TestStartSweepsSeedsWithoutAReplica(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		n := c.Nodes[0]
 		n.Start()
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 100})
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 100})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		j.propose("a", 150)
 		c.Wait(time.Minute, "a snapshot", func() bool { return n.Host.Groups()[0].Snapshot.Index > 0 })
 		held := n.Host.Groups()[0].Snapshot
@@ -352,8 +353,8 @@ func TestSubscribeToWhatWasCreatedAnew(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		n.Host.GiveUp(s, surely)
-		c.Born(s, 1, raftgroup.Options{Voters: 1})
-		subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		c.Born(s, 1, api.Options{Voters: 1})
+		subscribe(t, n, api.SubscriptionConfig{Structure: s, Join: true})
 		c.Wait(6*time.Second, "a replica", func() bool { return holds(n, s) })
 	})
 }
@@ -375,7 +376,7 @@ func TestJoinOfWhatWasCreatedAnew(t *testing.T) {
 			return stream{io.MultiReader(io.LimitReader(in, 700<<10), gated{in, goOn}), in}, nil
 		})
 		f.joiner.Start()
-		early := subscribe(t, f.joiner, raftgroup.SubscriptionConfig{Structure: f.structure, Join: true})
+		early := subscribe(t, f.joiner, api.SubscriptionConfig{Structure: f.structure, Join: true})
 		early.propose("for the old one", 1)
 		<-begun
 		holder := f.Nodes[0].Host
@@ -383,11 +384,11 @@ func TestJoinOfWhatWasCreatedAnew(t *testing.T) {
 		if err := commitDeleted(holder, f.structure); err != nil {
 			t.Fatal(err)
 		}
-		f.first.ended(f.Cluster, raftgroup.ErrDeleted)
+		f.first.ended(f.Cluster, api.ErrDeleted)
 		if err := holder.RemoveEnded(t.Context(), old); err != nil {
 			t.Fatal(err)
 		}
-		anew := f.Genesis(f.structure, 1, raftgroup.Options{Voters: 1})
+		anew := f.Genesis(f.structure, 1, api.Options{Voters: 1})
 		anew.Token[0]++
 		if err := holder.Prepare(anew); err != nil {
 			t.Fatal(err)
@@ -395,13 +396,13 @@ func TestJoinOfWhatWasCreatedAnew(t *testing.T) {
 		if err := holder.StartPrepared(t.Context(), anew.Token, id.Incarnation{Birth: old.Incarnation.Birth + 1}); err != nil {
 			t.Fatal(err)
 		}
-		there := subscribe(t, f.Nodes[0], raftgroup.SubscriptionConfig{Structure: f.structure})
+		there := subscribe(t, f.Nodes[0], api.SubscriptionConfig{Structure: f.structure})
 		there.propose("anew", 10)
-		here := subscribe(t, f.joiner, raftgroup.SubscriptionConfig{Structure: f.structure, Join: true})
+		here := subscribe(t, f.joiner, api.SubscriptionConfig{Structure: f.structure, Join: true})
 		close(goOn)
 		f.Wait(time.Minute, "what the new life has", func() bool { return there.count() == 10 && here.count() == 10 })
 		same(t, there, here)
-		early.ended(f.Cluster, raftgroup.ErrDeleted)
+		early.ended(f.Cluster, api.ErrDeleted)
 		if groups := f.seeds(t); len(groups) > 0 {
 			t.Errorf("snapshot files under the local numbers %d", groups)
 		}
@@ -432,7 +433,7 @@ func TestLogGoesWithAClockThatWasAhead(t *testing.T) {
 		time.Sleep(time.Second)
 		f.ahead.Store(0)
 		f.joiner.Start()
-		subscribe(t, f.joiner, raftgroup.SubscriptionConfig{Structure: f.structure})
+		subscribe(t, f.joiner, api.SubscriptionConfig{Structure: f.structure})
 		f.Wait(time.Minute, "the member", func() bool { return len(f.Nodes[0].Host.Groups()[0].Learners) == 1 })
 		for range 12 {
 			time.Sleep(5 * time.Minute)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestLearnerWhoseLeaderDied: a learner's raft never forgets a leader by itself. Its
@@ -16,15 +16,15 @@ func TestLearnerWhoseLeaderDied(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 2, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1})
 		leader, n := c.Nodes[0], c.Nodes[1]
 		if err := n.Host.Join(s, leader.ID); err != nil {
 			t.Fatal(err)
 		}
-		status := func() raftgroup.GroupStatus {
+		status := func() api.GroupStatus {
 			g, ok := n.Host.Group(s)
 			if !ok {
-				return raftgroup.GroupStatus{}
+				return api.GroupStatus{}
 			}
 			return g.Status()
 		}
@@ -49,13 +49,13 @@ func TestProposeOnALearnerThatWasCutOff(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 2, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1})
 		leader, n := c.Nodes[0], c.Nodes[1]
 		if err := n.Host.Join(s, leader.ID); err != nil {
 			t.Fatal(err)
 		}
 		c.Wait(time.Minute, "a learner", func() bool { _, learners := voters(c, s); return learners == 1 })
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		j.propose("before", 1)
 		c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
 		c.Net.Cut(n.ID, leader.ID)

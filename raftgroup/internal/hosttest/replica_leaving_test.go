@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -44,7 +45,7 @@ func TestLeaveWithoutAMajority(t *testing.T) {
 	for _, leads := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			c := rig.New(t, 3, 25)
-			s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+			s := c.Born(rig.Structure(9), 3, api.Options{})
 			goes, _ := awaitLeader(c, s)
 			at := slices.Index(c.Nodes, goes)
 			if !leads {
@@ -130,7 +131,7 @@ func TestLeaveSaysWhatIsOffline(t *testing.T) {
 				}
 			}
 		}
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		goes, _ := awaitLeader(c, s)
 		err := vacate(t, goes, 2*time.Minute)
 		var left *raftgroup.VacateError

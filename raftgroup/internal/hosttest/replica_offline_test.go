@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -37,8 +38,8 @@ func TestRemovalWaitsForRoom(t *testing.T) {
 				cfg.Log = faulty
 			}
 		}
-		c.Born(s, 3, raftgroup.Options{})
-		l := startLoad(subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s}))
+		c.Born(s, 3, api.Options{})
+		l := startLoad(subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s}))
 		time.Sleep(5 * time.Second)
 		victim.Stop()
 		c.Wait(2*time.Minute, "a voter in its place", func() bool { return onlyOn(c, s, c.Nodes[0], c.Nodes[1], c.Nodes[3]) })
@@ -51,7 +52,7 @@ func TestRemovalWaitsForRoom(t *testing.T) {
 		}
 		faulty.refuseSome(full)
 		victim.Start()
-		late := subscribe(t, victim, raftgroup.SubscriptionConfig{Structure: s})
+		late := subscribe(t, victim, api.SubscriptionConfig{Structure: s})
 		c.Wait(time.Minute, "the replica to hear that it was removed", func() bool { return !holds(victim, s) })
 		time.Sleep(30 * time.Second)
 		if holds(victim, s) || len(victim.Log.Groups()) != 1 {
@@ -91,7 +92,7 @@ func TestRepairedReplicaWaitsForRoom(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		faulty := &faultyLog{}
-		r := newRotten(t, raftgroup.Options{})
+		r := newRotten(t, api.Options{})
 		r.propose(50)
 		r.rot()
 		r.victim.Stop()
@@ -116,7 +117,7 @@ func TestRepairedReplicaWaitsForRoom(t *testing.T) {
 		})
 		r.victim.Start()
 		again := newJournal(t)
-		again.subscribe(r.victim, raftgroup.SubscriptionConfig{Structure: rig.Structure(9)})
+		again.subscribe(r.victim, api.SubscriptionConfig{Structure: rig.Structure(9)})
 		<-refused
 		refuseEntry(t, r.victim)
 		// Somebody wants a replica here: there is one, only not at this moment.
@@ -144,7 +145,7 @@ func TestSubscribeAsTheReplicaGoes(t *testing.T) {
 		close(d.j.sub.Propose())
 		d.whole()
 		d.remove()
-		late := subscribe(t, d.n, raftgroup.SubscriptionConfig{Structure: d.s, Join: true})
+		late := subscribe(t, d.n, api.SubscriptionConfig{Structure: d.s, Join: true})
 		d.c.Wait(time.Minute, "a replica, and all changes", func() bool { return late.count() == behind })
 		same(t, d.first, late)
 		d.c.StopAll()
@@ -163,12 +164,12 @@ func TestSubscribeAsTheReplicaGoesUnasked(t *testing.T) {
 		close(d.j.sub.Propose())
 		d.whole()
 		d.remove()
-		passive := subscribe(t, d.n, raftgroup.SubscriptionConfig{Structure: d.s, Passive: true})
+		passive := subscribe(t, d.n, api.SubscriptionConfig{Structure: d.s, Passive: true})
 		time.Sleep(10 * time.Minute)
 		if holds(d.n, d.s) {
 			t.Error("a replica was got for a subscription that only follows")
 		}
-		late := subscribe(t, d.n, raftgroup.SubscriptionConfig{Structure: d.s})
+		late := subscribe(t, d.n, api.SubscriptionConfig{Structure: d.s})
 		d.c.Wait(2*time.Minute, "a replica, and all changes", func() bool { return late.count() == behind && passive.count() == behind })
 		same(t, d.first, late, passive)
 		d.c.StopAll()
@@ -185,10 +186,10 @@ func TestRemovalFailsHalfway(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 11)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		n, rest := c.Nodes[2], []*rig.Node{c.Nodes[0], c.Nodes[1], c.Nodes[3]}
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		first.propose("a", 10)
 		c.Wait(time.Minute, "ten", func() bool { return j.count() == 10 })
 		var failed atomic.Bool
@@ -218,7 +219,7 @@ func TestRemovalThatIsGivenUp(t *testing.T) {
 	for what, remove := range map[string]func(context.Context, *rig.Node) error{
 		"ended": func(ctx context.Context, n *rig.Node) error { return n.Host.RemoveEnded(ctx, key) },
 		"prepared": func(ctx context.Context, n *rig.Node) error {
-			return n.Host.DiscardPrepared(ctx, n.Cluster.Genesis(s, 1, raftgroup.Options{}).Token)
+			return n.Host.DiscardPrepared(ctx, n.Cluster.Genesis(s, 1, api.Options{}).Token)
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
@@ -228,8 +229,8 @@ func TestRemovalThatIsGivenUp(t *testing.T) {
 				c.StartAll()
 				n := c.Nodes[0]
 				if what == "ended" {
-					c.Born(s, 1, raftgroup.Options{})
-				} else if err := n.Host.Prepare(c.Genesis(s, 1, raftgroup.Options{})); err != nil {
+					c.Born(s, 1, api.Options{})
+				} else if err := n.Host.Prepare(c.Genesis(s, 1, api.Options{})); err != nil {
 					t.Fatal(err)
 				}
 				busy := make(chan struct{})

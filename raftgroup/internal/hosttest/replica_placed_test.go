@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // The methods of a node whose replica is ready, and of a leader that asks a node to get one, and its answers.
@@ -78,13 +79,13 @@ func TestPlacedWithoutRoom(t *testing.T) {
 		c := rig.New(t, 2, 27)
 		leader, full := c.Nodes[0], c.Nodes[1]
 		leader.Start()
-		fits := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		fits := c.Born(rig.Structure(9), 1, api.Options{Voters: 1})
 		for i := range uint64(places) {
-			large := c.Born(rig.Structure(100+i), 1, raftgroup.Options{Voters: 1, SnapshotEntries: 20})
-			go subscribe(t, leader, raftgroup.SubscriptionConfig{Structure: large}).propose("a", 30)
+			large := c.Born(rig.Structure(100+i), 1, api.Options{Voters: 1, SnapshotEntries: 20})
+			go subscribe(t, leader, api.SubscriptionConfig{Structure: large}).propose("a", 30)
 		}
 		c.Wait(time.Minute, "their snapshots", func() bool {
-			return !slices.ContainsFunc(leader.Host.Groups(), func(st raftgroup.GroupStatus) bool { return st.Group.Structure != fits && st.Snapshot.Index == 0 })
+			return !slices.ContainsFunc(leader.Host.Groups(), func(st api.GroupStatus) bool { return st.Group.Structure != fits && st.Snapshot.Index == 0 })
 		})
 		full.FS.SetFault(noRoomForSnapshots)
 		full.Start()
@@ -118,9 +119,9 @@ func TestPlacedBesideJoinsInVain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 25)
-		s, spare := c.Born(rig.Structure(9), 3, raftgroup.Options{}), c.Nodes[3]
+		s, spare := c.Born(rig.Structure(9), 3, api.Options{}), c.Nodes[3]
 		for i := range uint64(64) {
-			subscribe(t, spare, raftgroup.SubscriptionConfig{Structure: rig.Structure(100 + i), Join: true})
+			subscribe(t, spare, api.SubscriptionConfig{Structure: rig.Structure(100 + i), Join: true})
 		}
 		c.Nodes[2].Stop()
 		c.Wait(5*time.Minute, "a vote there", func() bool { nodes, _ := voterNodes(c, s); return slices.Contains(nodes, spare) })
@@ -154,16 +155,16 @@ func TestPlacedBesideSlowJoins(t *testing.T) {
 			})
 			cfg.Network = net
 		}
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		for i := range uint64(64) {
-			large := c.Born(rig.Structure(100+i), 3, raftgroup.Options{SnapshotEntries: 20})
-			go subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: large}).propose("a", 30)
+			large := c.Born(rig.Structure(100+i), 3, api.Options{SnapshotEntries: 20})
+			go subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: large}).propose("a", 30)
 		}
 		c.Wait(time.Minute, "their snapshots", func() bool {
-			return !slices.ContainsFunc(c.Nodes[0].Host.Groups(), func(st raftgroup.GroupStatus) bool { return st.Group.Structure != s && st.Snapshot.Index == 0 })
+			return !slices.ContainsFunc(c.Nodes[0].Host.Groups(), func(st api.GroupStatus) bool { return st.Group.Structure != s && st.Snapshot.Index == 0 })
 		})
 		for i := range uint64(64) {
-			subscribe(t, spare, raftgroup.SubscriptionConfig{Structure: rig.Structure(100 + i), Join: true})
+			subscribe(t, spare, api.SubscriptionConfig{Structure: rig.Structure(100 + i), Join: true})
 		}
 		time.Sleep(10 * time.Second)
 		left := make(chan error, 1)
@@ -184,7 +185,7 @@ func TestPlacedBesideSlowJoins(t *testing.T) {
 
 // unreadyNet is the network of a node that cannot say that its replica is ready, while silent is set.
 type unreadyNet struct {
-	raftgroup.Network
+	api.Network
 	silent *atomic.Bool
 }
 
@@ -211,15 +212,15 @@ func TestReplicaWhoseJoinHasGivenUp(t *testing.T) {
 				cfg.Network = unreadyNet{cfg.Network, &silent}
 			}
 		}
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		first.propose("a", 10)
 		away.Stop()
 		c.Wait(time.Minute, "a replica on the spare node", func() bool { return len(spare.Host.Groups()) == 1 })
 		away.Start()
 		c.Wait(2*time.Minute, "its join to give up", func() bool { return !spare.Host.Joining(s) })
 		silent.Store(false)
-		late := subscribe(t, spare, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		late := subscribe(t, spare, api.SubscriptionConfig{Structure: s, Join: true})
 		first.propose("b", 10)
 		c.Wait(6*time.Minute, "all changes there", func() bool { return late.count() == 20 })
 	})

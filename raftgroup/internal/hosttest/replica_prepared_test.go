@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -31,7 +32,7 @@ func TestStartedAsItIsDiscarded(t *testing.T) {
 				}
 				c.StartAll()
 				s := rig.Structure(9)
-				birth := c.Genesis(s, 1, raftgroup.Options{Voters: 1})
+				birth := c.Genesis(s, 1, api.Options{Voters: 1})
 				if err := n.Host.Prepare(birth); err != nil {
 					t.Fatal(err)
 				}
@@ -41,9 +42,9 @@ func TestStartedAsItIsDiscarded(t *testing.T) {
 				started := make(chan error, 1)
 				go func() { started <- n.Host.StartPrepared(ctx, birth.Token, id.Incarnation{Birth: 2}) }()
 				c.Wait(time.Minute, "the start to be durable", func() bool { return faulty.unanswered() == 1 })
-				last, want := faulty.speak, raftgroup.ErrUnknownGroup
+				last, want := faulty.speak, api.ErrUnknownGroup
 				if later {
-					last, want = func() { time.AfterFunc(time.Second, faulty.speak) }, raftgroup.ErrClosed
+					last, want = func() { time.AfterFunc(time.Second, faulty.speak) }, api.ErrClosed
 				}
 				if err := discardAfter(n.Host, birth.Token, last); err != nil {
 					t.Fatal(err)
@@ -69,7 +70,7 @@ func TestDiscardedTwice(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		c.StartAll()
 		n := c.Nodes[0]
-		birth := c.Genesis(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		birth := c.Genesis(rig.Structure(9), 1, api.Options{Voters: 1})
 		if err := n.Host.Prepare(birth); err != nil {
 			t.Fatal(err)
 		}
@@ -95,11 +96,11 @@ func TestPanicIsAnswered(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		c.StartAll()
 		n := c.Nodes[0]
-		birth := c.Genesis(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		birth := c.Genesis(rig.Structure(9), 1, api.Options{Voters: 1})
 		if err := n.Host.Prepare(birth); err != nil {
 			t.Fatal(err)
 		}
-		if err := discardAfter(n.Host, birth.Token, func() { panic("on purpose") }); !errors.Is(err, raftgroup.ErrGroupFailed) {
+		if err := discardAfter(n.Host, birth.Token, func() { panic("on purpose") }); !errors.Is(err, api.ErrGroupFailed) {
 			t.Errorf("the step panicked: %v", err)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // pace watches how long a journal is given nothing, at worst.
@@ -58,13 +59,13 @@ func TestRollingMove(t *testing.T) {
 		c := rig.New(t, 6, 61)
 		c.Net.SetLatency(10 * time.Millisecond)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.ReplaceAfter = grace }
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 1000})
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 1000})
 		var js []*journal
 		var loads []*load
 		var made atomic.Int64 // a nil that a snapshot is made for is no load
 		for i, n := range c.Nodes[:3] {
 			j := newJournal(t)
-			j.subscribe(n, raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
+			j.subscribe(n, api.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
 				made.Add(1)
 				return j.provide()
 			}})
@@ -87,7 +88,7 @@ func TestRollingMove(t *testing.T) {
 			for _, n := range to {
 				pins = append(pins, n.DataCenter)
 			}
-			change := raftgroup.OptionsChange{Options: raftgroup.Options{PinnedDataCenters: pins}, Fields: []raftgroup.Option{raftgroup.OptionPinnedDataCenters}}
+			change := api.OptionsChange{Options: api.Options{PinnedDataCenters: pins}, Fields: []api.Option{api.OptionPinnedDataCenters}}
 			if _, err := c.Nodes[0].Host.Alter(t.Context(), s, change, c.Nodes[0].ID, c.Nodes[3].ID); err != nil {
 				t.Fatal(err)
 			}
@@ -150,7 +151,7 @@ func TestAnotherReplicasLog(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := rig.New(t, 2, 7)
 				r.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail = c.tail }
-				s := r.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1, SnapshotEntries: c.entries})
+				s := r.Born(rig.Structure(9), 1, api.Options{Voters: 1, SnapshotEntries: c.entries})
 				n := r.Nodes[1]
 				join := func() {
 					t.Helper()
@@ -162,9 +163,9 @@ func TestAnotherReplicasLog(t *testing.T) {
 						return ok && g.Status().Role == "learner"
 					})
 				}
-				first := subscribe(t, r.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+				first := subscribe(t, r.Nodes[0], api.SubscriptionConfig{Structure: s})
 				join()
-				moved := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+				moved := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 				count := 0
 				propose := func(n int) {
 					for range n {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestVacateAFullDisk: a disk fills up under the leader of a group, whose replica stands still and
@@ -19,9 +19,9 @@ func TestVacateAFullDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 1)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		full, _ := awaitLeader(c, s)
-		j := subscribe(t, full, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, full, api.SubscriptionConfig{Structure: s})
 		j.propose("before", 1)
 		c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
 		full.FS.SetCapacity(full.FS.Used())
@@ -31,7 +31,7 @@ func TestVacateAFullDisk(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		change := raftgroup.OptionsChange{Options: raftgroup.Options{PreferredDataCenter: "dc4"}, Fields: []raftgroup.Option{raftgroup.OptionPreferredDataCenter}}
+		change := api.OptionsChange{Options: api.Options{PreferredDataCenter: "dc4"}, Fields: []api.Option{api.OptionPreferredDataCenter}}
 		if _, err := full.Host.Alter(ctx, s, change); err != nil {
 			t.Errorf("asked where the disk is full: %v", err)
 		}
@@ -52,9 +52,9 @@ func TestAllMovedDuringAPartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 6, 1)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		away, rest := c.Nodes[2], slices.Concat(c.Nodes[:2], c.Nodes[3:])
-		j := subscribe(t, away, raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, away, api.SubscriptionConfig{Structure: s})
 		j.propose("before", 1)
 		c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
 		c.Partition(rest, []*rig.Node{away})

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestSnapshotBehindAMembershipChange has the one subscriber come to its make
@@ -23,12 +24,12 @@ func TestSnapshotBehindAMembershipChange(t *testing.T) {
 		c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail, cfg.SnapshotTimeout = 1<<20, time.Hour }
 		s := rig.Structure(9)
 		c.Nodes[0].Start()
-		c.Born(s, 1, raftgroup.Options{SnapshotEntries: 100})
+		c.Born(s, 1, api.Options{SnapshotEntries: 100})
 		late := newJournal(t)
 		late.gate = make(chan struct{})
-		late.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		late.subscribe(c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		late.propose("before", 100)
-		status := func() raftgroup.GroupStatus {
+		status := func() api.GroupStatus {
 			g, _ := c.Nodes[0].Host.Group(s)
 			return g.Status()
 		}
@@ -57,7 +58,7 @@ func TestSnapshotBehindAMembershipChange(t *testing.T) {
 		}
 
 		c.Nodes[3].Start()
-		fourth := subscribe(t, c.Nodes[3], raftgroup.SubscriptionConfig{Structure: s})
+		fourth := subscribe(t, c.Nodes[3], api.SubscriptionConfig{Structure: s})
 		if err := c.Nodes[3].Host.Join(s, id.Node{}); err != nil {
 			t.Fatal(err)
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // A quiesced replica fetches the file from a peer. Without peers it reports the loss until a
@@ -21,8 +21,8 @@ func TestAuditReplacesADeletedSnapshot(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := rig.New(t, voters, 1)
 				n := c.Nodes[0]
-				s := c.Born(rig.Structure(9), voters, raftgroup.Options{SnapshotEntries: 100})
-				status := func() raftgroup.GroupStatus { return n.Host.Groups()[0] }
+				s := c.Born(rig.Structure(9), voters, api.Options{SnapshotEntries: 100})
+				status := func() api.GroupStatus { return n.Host.Groups()[0] }
 				l := newLedger(t).subscribe(n, s)
 				for i := range 150 {
 					if _, err := l.sub.ProposeAndWait(t.Context(), fmt.Append(nil, i)); err != nil {
@@ -39,7 +39,7 @@ func TestAuditReplacesADeletedSnapshot(t *testing.T) {
 				}
 				n.Host.AuditSnapshots(0, 1)
 				if voters == 1 {
-					c.Wait(time.Minute, "the report", func() bool { return errors.Is(status().SnapshotError, raftgroup.ErrSnapshotLost) })
+					c.Wait(time.Minute, "the report", func() bool { return errors.Is(status().SnapshotError, api.ErrSnapshotLost) })
 					close(produce)
 				}
 				c.Wait(time.Minute, "the repair", func() bool {

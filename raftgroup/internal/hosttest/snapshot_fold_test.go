@@ -5,6 +5,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
@@ -21,7 +22,7 @@ type fold struct {
 func foldOf(h *raftgroup.Host, structure id.Structure) (fold, error) {
 	g, ok := replicaOf(h, structure)
 	if !ok {
-		return fold{}, raftgroup.ErrUnknownGroup
+		return fold{}, api.ErrUnknownGroup
 	}
 	at, err := g.Source().OpenSnapshot()
 	if err != nil {

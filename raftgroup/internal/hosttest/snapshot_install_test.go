@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -40,8 +41,8 @@ func newLagging(t *testing.T, seed uint64) *lagging {
 			cfg.Log, cfg.Network = l.log, l.net
 		}
 	}
-	l.Born(l.structure, 3, raftgroup.Options{SnapshotEntries: 100})
-	l.first = subscribe(t, l.Nodes[0], raftgroup.SubscriptionConfig{Structure: l.structure})
+	l.Born(l.structure, 3, api.Options{SnapshotEntries: 100})
+	l.first = subscribe(t, l.Nodes[0], api.SubscriptionConfig{Structure: l.structure})
 	return l
 }
 
@@ -162,7 +163,7 @@ func TestDiskFullAmidFetchedOffer(t *testing.T) {
 		l.Net.Heal()
 		l.Wait(time.Minute, "the fetch of what is offered", func() bool { return offered.Load() != 0 })
 
-		status := func() raftgroup.GroupStatus { return l.behind.Host.Groups()[0] }
+		status := func() api.GroupStatus { return l.behind.Host.Groups()[0] }
 		l.log.refuse(fmt.Errorf("%w: a test says so", wal.ErrDiskFull))
 		close(here) // its frame is what the replica has to write
 		l.Wait(time.Minute, "the replica to stand still", func() bool { return status().DiskFull })

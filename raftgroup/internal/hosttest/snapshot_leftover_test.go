@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // snapshotNames lists the files that the only replica on a node has.
@@ -40,8 +41,8 @@ func TestStartRemovesHalfMadeSnapshots(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		n := c.Nodes[0]
 		n.Start()
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 100})
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 100})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		j.propose("a", 250)
 		c.Wait(time.Minute, "a snapshot", func() bool { return n.Host.Groups()[0].Snapshot.Commits >= 200 })
 		held := n.Host.Groups()[0].Snapshot

@@ -9,7 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const mostMakes = 16
@@ -45,8 +45,8 @@ func TestManySnapshotsAreDueAtOnce(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)
 		for i := range groups {
-			s := c.Born(rig.Structure(uint64(i+1)), 1, raftgroup.Options{SnapshotEntries: 1})
-			sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: stuckWriter{new(atomic.Int32), &captured, release}})
+			s := c.Born(rig.Structure(uint64(i+1)), 1, api.Options{SnapshotEntries: 1})
+			sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: stuckWriter{new(atomic.Int32), &captured, release}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // narrowNet is a node's network with a slow line that snapshots share with all else.
@@ -73,7 +74,7 @@ type bulky struct {
 func newBulky(t *testing.T, n *rig.Node, s id.Structure, state int) *bulky {
 	b := &bulky{}
 	b.state.Store(int64(state))
-	sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, AllowEmpty: true, Provider: func() ([]byte, error) { return make([]byte, b.state.Load()), nil }})
+	sub, err := n.Host.Subscribe(api.SubscriptionConfig{Structure: s, AllowEmpty: true, Provider: func() ([]byte, error) { return make([]byte, b.state.Load()), nil }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +119,7 @@ func TestCatchUpOverANarrowLink(t *testing.T) {
 		c.StartAll()
 		defer c.StopAll()
 		s := rig.Structure(9)
-		c.Born(s, 3, raftgroup.Options{SnapshotBytes: 1 << 20})
+		c.Born(s, 3, api.Options{SnapshotBytes: 1 << 20})
 		near, far := newBulky(t, c.Nodes[0], s, 4<<20), newBulky(t, behind, s, 4<<20)
 		near.write(512<<10, 10*time.Second)
 		for _, n := range c.Nodes[:2] {

@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // A large state that is being overwritten gets its next snapshot after a log of twice its size, unless the
@@ -24,7 +25,7 @@ func TestBusyLargeStatePostponesItsSnapshot(t *testing.T) {
 			c := rig.New(t, 1, 1)
 			c.Tune = func(cfg *raftgroup.Config) { cfg.ReclaimBytes = 0 } // the default, which the rig turns off
 			n := c.Nodes[0]
-			p := openPile(t, n, c.Born(rig.Structure(1), 1, raftgroup.Options{Voters: 1}))
+			p := openPile(t, n, c.Born(rig.Structure(1), 1, api.Options{Voters: 1}))
 			p.overwrite(t, 4<<20, 0, 0)
 			p.shrink(t, steps)
 			n.Host.RequestSnapshots()

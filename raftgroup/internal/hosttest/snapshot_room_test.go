@@ -20,6 +20,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // holdingTwo is a structure whose leader, the first node, holds two snapshots of so many bytes. The next one
@@ -28,7 +29,7 @@ func holdingTwo(t *testing.T, state int) (*rig.Cluster, *bulky) {
 	c := rig.New(t, 3, 1)
 	c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail, cfg.CompactionBytes = 1, 1<<20 }
 	s := rig.Structure(9)
-	c.Born(s, 3, raftgroup.Options{SnapshotBytes: 1 << 20})
+	c.Born(s, 3, api.Options{SnapshotBytes: 1 << 20})
 	b := newBulky(t, c.Nodes[0], s, state)
 	b.write(state/4, 5*time.Second)
 	return c, b
@@ -90,7 +91,7 @@ func TestRoomOfTheLastSnapshotButOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const state = 16 << 20
 		c, b := holdingTwo(t, state)
-		never := raftgroup.SubscriptionConfig{Structure: rig.Structure(9), Provider: func() ([]byte, error) { return nil, nil }}
+		never := api.SubscriptionConfig{Structure: rig.Structure(9), Provider: func() ([]byte, error) { return nil, nil }}
 		if _, err := c.Nodes[1].Host.Subscribe(never); err != nil {
 			t.Fatal(err)
 		}
@@ -172,7 +173,7 @@ func TestUnreadableSnapshotWithoutRoom(t *testing.T) {
 		const state = 16 << 20
 		c, _ := holdingTwo(t, state)
 		n := c.Nodes[2]
-		role := func() raftgroup.Role { return n.Host.Groups()[0].Role }
+		role := func() api.Role { return n.Host.Groups()[0].Role }
 		newest := c.Nodes[0].Host.Groups()[0].Snapshot
 		c.Wait(time.Minute, "it there", func() bool { return n.Host.Groups()[0].Snapshot == newest })
 		limit(n, state/2)
@@ -188,10 +189,10 @@ func TestUnreadableSnapshotWithoutRoom(t *testing.T) {
 			return nil
 		})
 		n.Start()
-		if role() != raftgroup.RoleAwaitingSnapshot {
+		if role() != api.RoleAwaitingSnapshot {
 			t.Fatalf("it is %s", role())
 		}
-		c.Wait(5*time.Minute, "it to go on", func() bool { return role() == raftgroup.RoleFollower })
+		c.Wait(5*time.Minute, "it to go on", func() bool { return role() == api.RoleFollower })
 	})
 }
 
@@ -205,7 +206,7 @@ func TestSnapshotSurvivesARestartWithoutRoom(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail, cfg.CompactionBytes = 1, 1<<20 }
 		n, s := c.Nodes[0], rig.Structure(9)
-		c.Born(s, 1, raftgroup.Options{SnapshotBytes: 1 << 20})
+		c.Born(s, 1, api.Options{SnapshotBytes: 1 << 20})
 		b := newBulky(t, n, s, state)
 		b.write(state/4, 5*time.Second)
 		limit(n, state)
@@ -257,7 +258,7 @@ func TestSnapshotThatNothingNamesMakesRoom(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail, cfg.CompactionBytes = 1, 1<<20 }
 		n, s := c.Nodes[0], rig.Structure(9)
-		c.Born(s, 1, raftgroup.Options{SnapshotBytes: 1 << 20})
+		c.Born(s, 1, api.Options{SnapshotBytes: 1 << 20})
 		snap := func() uint64 { return n.Host.Groups()[0].Snapshot.Index }
 		b := newBulky(t, n, s, state)
 		b.write(1<<20, 1500*time.Millisecond)
@@ -320,7 +321,7 @@ func TestJoinWithoutRoomKeepsNoLog(t *testing.T) {
 		c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail, cfg.CompactionBytes = 1, 1<<20 }
 		leader, full, s := c.Nodes[0], c.Nodes[1], rig.Structure(9)
 		leader.Start()
-		c.Born(s, 1, raftgroup.Options{Voters: 1, SnapshotBytes: 1 << 20})
+		c.Born(s, 1, api.Options{Voters: 1, SnapshotBytes: 1 << 20})
 		b := newBulky(t, leader, s, 1<<20)
 		b.write(1<<20, 5*time.Second)
 		time.Sleep(5 * time.Second)
@@ -379,7 +380,7 @@ func testJoinSlowerThanTheNextSnapshot(t *testing.T, state int, room int64) {
 		cfg.Network = net
 	}
 	leader.Start()
-	c.Born(s, 1, raftgroup.Options{Voters: 1, SnapshotBytes: 1 << 20})
+	c.Born(s, 1, api.Options{Voters: 1, SnapshotBytes: 1 << 20})
 	b := newBulky(t, leader, s, state)
 	b.write(state/4, 5*time.Second)
 	b.write(3<<20, time.Second) // the next one is due soon

@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // slowFetches has each of the third member's transfers take until there is a newer snapshot.
@@ -173,8 +174,8 @@ func TestSnapshotLostWithItsMaker(t *testing.T) {
 			})
 			cfg.Network = net
 		}
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 100})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 100})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		j.propose("a", 140)
 		c.Wait(time.Minute, "the others to ask for the snapshot", func() bool { return asked.Load() > 1 })
 		c.Nodes[0].Stop()
@@ -185,7 +186,7 @@ func TestSnapshotLostWithItsMaker(t *testing.T) {
 		}
 		c.Wait(3*time.Minute, "the group to rest without that node", rests(c.Nodes[1:]))
 		c.Nodes[0].Start()
-		subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		c.Wait(5*time.Minute, "the group to rest with it", rests(c.Nodes))
 	})
 }
@@ -216,8 +217,8 @@ func TestSnapshotOfAMakerThatIsGone(t *testing.T) {
 			})
 			cfg.Network = net
 		}
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 100})
-		j := subscribe(t, maker, raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 100})
+		j := subscribe(t, maker, api.SubscriptionConfig{Structure: s})
 		j.propose("a", 140)
 		holds := func(n *rig.Node) uint64 { return n.Host.Groups()[0].Snapshot.Index }
 		c.Wait(time.Minute, "another member to have the snapshot", func() bool { return holds(c.Nodes[1]) > 0 })
@@ -241,7 +242,7 @@ func onlyCopy(t *testing.T, nodes int) (c *rig.Cluster, s id.Structure, lost fun
 		})
 		cfg.Network = net
 	}
-	s = c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 100})
+	s = c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 100})
 	return c, s, func(holder *rig.Node) {
 		time.Sleep(5 * time.Second)
 		damage(t, holder, holder.Host.Groups()[0].Snapshot)
@@ -256,7 +257,7 @@ func TestOnlyCopyOfASnapshotIsLost(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, s, lost := onlyCopy(t, 3)
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		j.propose("a", 10)
 		for _, n := range c.Nodes[:2] {
 			c.Net.Cut(n.ID, c.Nodes[2].ID)
@@ -276,12 +277,12 @@ func TestOnlyCopyIsLostOnAFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s, lost := onlyCopy(t, 3)
 		holder := c.Nodes[1]
-		subscribe(t, holder, raftgroup.SubscriptionConfig{Structure: s}).propose("a", 150)
+		subscribe(t, holder, api.SubscriptionConfig{Structure: s}).propose("a", 150)
 		lost(holder)
 		if holder.Host.Groups()[0].IsLeader {
 			t.Fatal("it leads")
 		}
-		late := subscribe(t, holder, raftgroup.SubscriptionConfig{Structure: s})
+		late := subscribe(t, holder, api.SubscriptionConfig{Structure: s})
 		c.Wait(5*time.Minute, "all changes", func() bool { return late.count() == 150 })
 	})
 }
@@ -291,12 +292,12 @@ func waitsInVain(t *testing.T, nodes int) (c *rig.Cluster, s id.Structure, holde
 	t.Helper()
 	c, s, lost := onlyCopy(t, nodes)
 	holder = c.Nodes[1]
-	subscribe(t, holder, raftgroup.SubscriptionConfig{Structure: s}).propose("a", 150)
+	subscribe(t, holder, api.SubscriptionConfig{Structure: s}).propose("a", 150)
 	lost(holder)
 	damageAt(t, holder, holder.Host.Groups()[0].Snapshot, 100) // where its state is, without which no replica starts
 	holder.Stop()
 	holder.Start()
-	if role := holder.Host.Groups()[0].Role; role != raftgroup.RoleAwaitingSnapshot {
+	if role := holder.Host.Groups()[0].Role; role != api.RoleAwaitingSnapshot {
 		t.Fatalf("it is %s", role)
 	}
 	return c, s, holder
@@ -310,7 +311,7 @@ func TestReplacedWhileItWaitsForItsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s, holder := waitsInVain(t, 4)
 		c.Wait(5*time.Minute, "another voter in its place", func() bool { _, member := c.Nodes[0].Host.Groups()[0].Voters[2]; return !member })
-		late := subscribe(t, holder, raftgroup.SubscriptionConfig{Structure: s})
+		late := subscribe(t, holder, api.SubscriptionConfig{Structure: s})
 		c.Wait(10*time.Minute, "all changes", func() bool { return late.count() == 150 })
 	})
 }
@@ -343,8 +344,8 @@ func TestSnapshotIsFoundAfterAll(t *testing.T) {
 			})
 			cfg.CompactionTail, cfg.Network = 1, net
 		}
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 100})
-		subscribe(t, holder, raftgroup.SubscriptionConfig{Structure: s}).propose("a", 150)
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 100})
+		subscribe(t, holder, api.SubscriptionConfig{Structure: s}).propose("a", 150)
 		held := func(n *rig.Node) raftgroup.SnapshotRef { return n.Host.Groups()[0].Snapshot }
 		c.Wait(time.Minute, "both to have the snapshot", func() bool { return held(other).Index > 0 && held(other) == held(holder) })
 		other.Stop()
@@ -354,7 +355,7 @@ func TestSnapshotIsFoundAfterAll(t *testing.T) {
 		time.Sleep(10 * time.Second) // it finds nobody who has it
 		other.Start()
 		began, replaced := time.Now(), func() bool { return len(c.Nodes[3].Host.Groups()) > 0 }
-		c.Wait(time.Hour, "it to go on", func() bool { return replaced() || holder.Host.Groups()[0].Role == raftgroup.RoleFollower })
+		c.Wait(time.Hour, "it to go on", func() bool { return replaced() || holder.Host.Groups()[0].Role == api.RoleFollower })
 		if took := time.Since(began); replaced() || took < 2*time.Minute {
 			t.Errorf("after %s; another node has got a replica: %v", took, replaced())
 		}
@@ -372,7 +373,7 @@ func TestLeavesWhileItWaitsForItsSnapshot(t *testing.T) {
 		holder.Stop()
 		holder.SetLeaving(false)
 		holder.Start()
-		late := subscribe(t, holder, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		late := subscribe(t, holder, api.SubscriptionConfig{Structure: s, Join: true})
 		c.Wait(time.Minute, "all changes", func() bool { return late.count() == 150 })
 	})
 }
@@ -397,8 +398,8 @@ func lacking(t *testing.T, groups int, from func(ctx context.Context, maker bool
 	c.StartAll()
 	for i := range groups {
 		s := rig.Structure(uint64(i + 1))
-		c.Born(s, 3, raftgroup.Options{SnapshotEntries: 20})
-		go subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s}).propose("a", 30)
+		c.Born(s, 3, api.Options{SnapshotEntries: 20})
+		go subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s}).propose("a", 30)
 	}
 	return c
 }
@@ -421,7 +422,7 @@ func TestSourceThatHangs(t *testing.T) {
 			return readerFunc(func([]byte) (int, error) { <-ctx.Done(); return 0, ctx.Err() })
 		})
 		c.Wait(25*time.Second, "a snapshot of each group on the node", func() bool {
-			return !slices.ContainsFunc(c.Nodes[2].Host.Groups(), func(st raftgroup.GroupStatus) bool { return st.Snapshot.Index == 0 })
+			return !slices.ContainsFunc(c.Nodes[2].Host.Groups(), func(st api.GroupStatus) bool { return st.Snapshot.Index == 0 })
 		})
 	})
 }
@@ -447,7 +448,7 @@ type farHost struct {
 	bulk atomic.Int64
 }
 
-func (h *farHost) HandleMessage(from id.Node, m raftgroup.Message) {
+func (h *farHost) HandleMessage(from id.Node, m api.Message) {
 	if m.Urgent || h.bulk.Add(1)%50 > 0 {
 		time.AfterFunc(400*time.Millisecond, func() { h.Handler.HandleMessage(from, m) })
 	}
@@ -469,9 +470,9 @@ func TestCatchUpOverALossyLink(t *testing.T) {
 			}
 			return n.Host
 		}
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 100})
-		near := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
-		far := subscribe(t, c.Nodes[2], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 100})
+		near := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
+		far := subscribe(t, c.Nodes[2], api.SubscriptionConfig{Structure: s})
 		for range 12_000 {
 			near.sub.Propose() <- []byte("x")
 			time.Sleep(2 * time.Millisecond)

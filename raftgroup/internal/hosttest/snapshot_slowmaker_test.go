@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestMakerSlowerThanAnyTimeout: each snapshot comes when the leader has long asked for the next one. That ends,
@@ -21,10 +22,10 @@ func TestMakerSlowerThanAnyTimeout(t *testing.T) {
 		const takes = 40 * time.Second
 		c := rig.New(t, 1, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.SnapshotTimeout = time.Second }
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 10})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 10})
 		var made atomic.Int64
 		j := newJournal(t)
-		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, AllowEmpty: true, Provider: func() ([]byte, error) {
+		j.subscribe(c.Nodes[0], api.SubscriptionConfig{Structure: s, AllowEmpty: true, Provider: func() ([]byte, error) {
 			if j.count() > 0 { // not the base
 				made.Add(1)
 				time.Sleep(takes) // a large state, and a slow disk
@@ -49,7 +50,7 @@ func TestMakerThatStalledOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.SnapshotTimeout = time.Second }
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 10})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 10})
 		var stalled, fails atomic.Bool
 		propose := providing(t, c.Nodes[0], s, func() ([]byte, error) {
 			switch {
@@ -78,9 +79,9 @@ func TestPacedMakerIsNotLate(t *testing.T) {
 		const bandwidth, takes = 256 << 10, 20
 		c := rig.New(t, 1, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.SnapshotTimeout, cfg.SnapshotBandwidth = time.Second, bandwidth }
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 10})
-		busy := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(10), 1, raftgroup.Options{})})
-		status := func() raftgroup.GroupStatus { st, _ := c.Nodes[0].Host.GroupStatus(s); return st }
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 10})
+		busy := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: c.Born(rig.Structure(10), 1, api.Options{})})
+		status := func() api.GroupStatus { st, _ := c.Nodes[0].Host.GroupStatus(s); return st }
 		var made, size atomic.Int64
 		machine := providedMachine{provider: func() ([]byte, error) {
 			if status().Commits == 0 { // the base
@@ -91,7 +92,7 @@ func TestPacedMakerIsNotLate(t *testing.T) {
 			}
 			return make([]byte, size.Load()), nil
 		}}
-		sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: machine})
+		sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: machine})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +126,7 @@ func TestPacedMakerIsNotLate(t *testing.T) {
 // providing subscribes with a provider whose bytes mean nothing, and returns what proposes n changes.
 func providing(t *testing.T, node *rig.Node, s id.Structure, provider func() ([]byte, error)) (propose func(n int)) {
 	t.Helper()
-	sub, err := node.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: provider, AllowEmpty: true})
+	sub, err := node.Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: provider, AllowEmpty: true})
 	if err != nil {
 		t.Fatal(err)
 	}

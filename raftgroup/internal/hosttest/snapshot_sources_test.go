@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -86,7 +87,7 @@ func TestSlowSnapshotSource(t *testing.T) {
 		})
 		t.Cleanup(func() { slow.Store(false) })
 		snapshot = func(producer *rig.Node, s id.Structure) {
-			newBulky(t, producer, c.Born(s, 3, raftgroup.Options{SnapshotBytes: 64 << 10}), 64<<10).sub.Propose() <- make([]byte, 65<<10)
+			newBulky(t, producer, c.Born(s, 3, api.Options{SnapshotBytes: 64 << 10}), 64<<10).sub.Propose() <- make([]byte, 65<<10)
 		}
 		for i := range uint64(groups) {
 			snapshot(c.Nodes[0], rig.Structure(i+1))
@@ -135,7 +136,7 @@ func TestDiskFillsDuringFetch(t *testing.T) {
 				}
 			})
 			c.Net.KeepOrder()
-			s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotBytes: log})
+			s := c.Born(rig.Structure(9), 3, api.Options{SnapshotBytes: log})
 			b := newBulky(t, c.Nodes[0], s, state)
 			b.write(log/4, 4200*time.Millisecond)
 			c.Wait(time.Minute, "the transfer", paused.Load)

@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestNextSnapshotAwaitsTransfers: a large snapshot takes minutes on its way to both followers. No other
@@ -31,7 +32,7 @@ func TestNextSnapshotAwaitsTransfers(t *testing.T) {
 						cfg.SnapshotBandwidth = state / 240
 					}
 				}
-				s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotBytes: state / 4})
+				s := c.Born(rig.Structure(9), 3, api.Options{SnapshotBytes: state / 4})
 				leader, _ := awaitLeader(c, s)
 				held := func() uint64 { return leader.Host.Groups()[0].Snapshot.Index }
 				b := newBulky(t, leader, s, state)

@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // A large state is overwritten on a leader with much space. A follower's disk holds two snapshots and the usual
@@ -28,7 +29,7 @@ func TestBusyLargeStateOnASmallerFollowerDisk(t *testing.T) {
 				cfg.ReclaimBytes = 0 // the default, which the rig turns off
 				cfg.BalanceAfter = time.Hour
 			}
-			s := c.Born(rig.Structure(1), 2, raftgroup.Options{Voters: 2})
+			s := c.Born(rig.Structure(1), 2, api.Options{Voters: 2})
 			leader, follower := leaderAndFollower(c)
 			p := openPile(t, leader, s)
 			if subscribed {
@@ -58,7 +59,7 @@ func TestReturnUnderLoadBehindAShortTail(t *testing.T) {
 	t.Parallel()
 	inBubble(t, "after a change of the leader", func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{SnapshotBytes: 12 << 20})
+		s := c.Born(rig.Structure(1), 3, api.Options{SnapshotBytes: 12 << 20})
 		leader, away := leaderAndFollower(c)
 		third := c.Nodes[slices.IndexFunc(c.Nodes, func(n *rig.Node) bool { return n != leader && n != away })]
 		p := openPile(t, third, s)
@@ -89,13 +90,13 @@ func TestBusyLargeStatesShareADisk(t *testing.T) {
 		n := c.Nodes[0]
 		var piles []*pile
 		for i := range groups {
-			p := openPile(t, n, c.Born(rig.Structure(uint64(i+1)), 1, raftgroup.Options{Voters: 1}))
+			p := openPile(t, n, c.Born(rig.Structure(uint64(i+1)), 1, api.Options{Voters: 1}))
 			p.shrink(t, steps)
 			piles = append(piles, p)
 		}
 		n.Host.RequestSnapshots()
 		c.Wait(time.Minute, "the first snapshots", func() bool {
-			return !slices.ContainsFunc(n.Host.Groups(), func(st raftgroup.GroupStatus) bool { return st.Snapshot.Index == 0 })
+			return !slices.ContainsFunc(n.Host.Groups(), func(st api.GroupStatus) bool { return st.Snapshot.Index == 0 })
 		})
 		capacity := n.FS.Used() + int64(n.Log.Reserve()) + 28*groups*state/10 // without postponing, 2.6 times is enough
 		random := rand.NewChaCha8([32]byte{})

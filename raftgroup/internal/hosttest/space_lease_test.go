@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -18,7 +18,7 @@ func TestLeaseOnAFullDisk(t *testing.T) {
 		c, s := reclaiming(t, 3, 3)
 		n, p := c.Nodes[0], new(pile)
 		var err error
-		if p.sub, err = n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: p, SessionTTL: ttl}); err != nil {
+		if p.sub, err = n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: p, SessionTTL: ttl}); err != nil {
 			t.Fatal(err)
 		}
 		session, err := p.sub.Session(t.Context())

@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // heldSnapshot returns the index of the snapshot of a node's only group.
@@ -30,7 +31,7 @@ func TestTailBeforeASmallSnapshot(t *testing.T) {
 	begin := func(t *testing.T, nodes int) (*rig.Cluster, *rig.Node, *rig.Node, *pile) {
 		c := rig.New(t, nodes, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.ReclaimBytes = -1 } // a trim would hide what the snapshot leaves
-		s := c.Born(rig.Structure(1), nodes, raftgroup.Options{Voters: uint32(nodes), SnapshotBytes: interval})
+		s := c.Born(rig.Structure(1), nodes, api.Options{Voters: uint32(nodes), SnapshotBytes: interval})
 		leader, follower := leaderAndFollower(c)
 		return c, leader, follower, openPile(t, leader, s)
 	}

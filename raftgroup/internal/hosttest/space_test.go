@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -64,10 +65,10 @@ type sizedPile struct {
 
 func (p sizedPile) StateSize() int64 { return p.size.Load() / p.under }
 
-func subscribePile(t *testing.T, n *rig.Node, s id.Structure, p *pile, machine raftgroup.StateMachine) *pile {
+func subscribePile(t *testing.T, n *rig.Node, s id.Structure, p *pile, machine api.StateMachine) *pile {
 	t.Helper()
 	var err error
-	if p.sub, err = n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: machine, Join: true}); err != nil {
+	if p.sub, err = n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: machine, Join: true}); err != nil {
 		t.Fatal(err)
 	}
 	return p
@@ -98,7 +99,7 @@ func (p *pile) grow(t *testing.T, bytes int) {
 // shrink leaves so many steps.
 func (p *pile) shrink(t *testing.T, steps byte) {
 	t.Helper()
-	if err := p.propose(raftgroup.UseDiskReserve(t.Context()), []byte{steps}); err != nil && !errors.Is(err, raftgroup.ErrNoResult) {
+	if err := p.propose(raftgroup.UseDiskReserve(t.Context()), []byte{steps}); err != nil && !errors.Is(err, api.ErrNoResult) {
 		t.Fatal(err)
 	}
 }
@@ -108,7 +109,7 @@ func (p *pile) growUntilFull(t *testing.T) {
 	t.Helper()
 	for range 400 {
 		if err := p.propose(t.Context(), make([]byte, pileStep)); err != nil {
-			if !errors.Is(err, wal.ErrDiskFull) || !errors.Is(err, raftgroup.ErrNeverCommitted) {
+			if !errors.Is(err, wal.ErrDiskFull) || !errors.Is(err, api.ErrNeverCommitted) {
 				t.Fatal(err)
 			}
 			return
@@ -121,7 +122,7 @@ func reclaiming(t *testing.T, nodes, voters int) (*rig.Cluster, id.Structure) {
 	c := rig.New(t, nodes, 1)
 	c.FirstSegmentSize, c.BallastBytes = segmentBytes/64, ballastBytes
 	c.Tune = func(cfg *raftgroup.Config) { cfg.ReclaimBytes = 256 << 10 }
-	return c, c.Born(rig.Structure(1), voters, raftgroup.Options{Voters: uint32(voters), SnapshotBytes: 8 << 20})
+	return c, c.Born(rig.Structure(1), voters, api.Options{Voters: uint32(voters), SnapshotBytes: 8 << 20})
 }
 
 // awaitUse waits a minute until all nodes use at most so many bytes beyond emptyBytes, and have quiesced.
@@ -129,7 +130,7 @@ func awaitUse(c *rig.Cluster, live int64) {
 	c.T.Helper()
 	c.Wait(time.Minute, "the disks follow the live data, and the groups quiesce", func() bool {
 		return !slices.ContainsFunc(c.Nodes, func(n *rig.Node) bool {
-			return n.FS.Used() > emptyBytes+live || slices.ContainsFunc(n.Host.Groups(), func(g raftgroup.GroupStatus) bool { return !g.Quiet })
+			return n.FS.Used() > emptyBytes+live || slices.ContainsFunc(n.Host.Groups(), func(g api.GroupStatus) bool { return !g.Quiet })
 		})
 	})
 }
@@ -163,7 +164,7 @@ func TestDiskFollowsLiveData(t *testing.T) {
 	})
 	inBubble(t, "a purge behind another structure's log", func(t *testing.T) {
 		c, s := reclaiming(t, 1, 1)
-		other := openPile(t, c.Nodes[0], c.Born(rig.Structure(2), 1, raftgroup.Options{}))
+		other := openPile(t, c.Nodes[0], c.Born(rig.Structure(2), 1, api.Options{}))
 		other.grow(t, 2<<20)
 		p := openPile(t, c.Nodes[0], s)
 		p.grow(t, 20<<20)
@@ -257,7 +258,7 @@ func TestDeleteOnFullDisks(t *testing.T) {
 		c.Nodes[0].FS.SetCapacity(40 << 20)
 		openPile(t, c.Nodes[0], s).growUntilFull(t)
 		p := new(pile)
-		sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: p, SessionTTL: time.Second})
+		sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: p, SessionTTL: time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestTroubles has faults of which no replica's status tells: the only voter leads through all of them.
@@ -16,7 +17,7 @@ func TestTroubles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		goesOn := make(chan struct{})
 		stuck := &actor{apply: func(uint64, [][]byte) []any { <-goesOn; panic("a test has it panic") }}
-		c, s, sub := act(t, 1, raftgroup.SubscriptionConfig{Machine: stuck}, raftgroup.Options{})
+		c, s, sub := act(t, 1, api.SubscriptionConfig{Machine: stuck}, api.Options{})
 		n := c.Nodes[0]
 		want := func(what string, troubles raftgroup.Troubles) {
 			t.Helper()
@@ -29,8 +30,8 @@ func TestTroubles(t *testing.T) {
 		want("a slow consumer", raftgroup.Troubles{SlowConsumers: 1})
 		close(goesOn)
 		want("a failed state machine", raftgroup.Troubles{SlowConsumers: 1, Broken: 1})
-		j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
-		subscribe(t, n, raftgroup.SubscriptionConfig{Structure: rig.Structure(8)})
+		j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
+		subscribe(t, n, api.SubscriptionConfig{Structure: rig.Structure(8)})
 		want("a structure without a replica", raftgroup.Troubles{SlowConsumers: 1, Waiting: 1})
 
 		works := make(chan struct{})

@@ -10,11 +10,12 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // swallowingNet lets one call go unanswered when it is told to.
 type swallowingNet struct {
-	raftgroup.Network
+	api.Network
 	next *atomic.Bool
 }
 
@@ -41,8 +42,8 @@ func TestBackfillPastASilentNode(t *testing.T) {
 				cfg.Network = swallowingNet{cfg.Network, &swallow}
 			}
 		}
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		proposeSingly(c, j, 5)
 		awaitQuiet(c)
 		swallow.Store(true)

@@ -11,15 +11,16 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // muteNet loses what one node sends, but for calls, which have connections of their own.
 type muteNet struct {
-	raftgroup.Network
+	api.Network
 	mute *atomic.Bool
 }
 
-func (n muteNet) Send(to id.Node, m raftgroup.Message) error {
+func (n muteNet) Send(to id.Node, m api.Message) error {
 	if n.mute.Load() {
 		return nil
 	}
@@ -38,7 +39,7 @@ func TestBarrierBehindALostLeader(t *testing.T) {
 			mute[cfg.Node] = new(atomic.Bool)
 			cfg.Network = muteNet{cfg.Network, mute[cfg.Node]}
 		}
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(7), 3, api.Options{})
 		var ls []*ledger
 		for _, n := range c.Nodes {
 			ls = append(ls, newLedger(t).subscribe(n, s))
@@ -76,7 +77,7 @@ func TestBarrierBehindALostLeader(t *testing.T) {
 func TestBarrierWhileAllDisksAreFull(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s, ls := ledgers(t, raftgroup.Options{})
+		c, s, ls := ledgers(t, api.Options{})
 		leader := settled(t, c, s, ls)
 		for _, n := range c.Nodes {
 			n.FS.SetCapacity(n.FS.Used())
@@ -100,7 +101,7 @@ func TestBarrierWhileAllDisksAreFull(t *testing.T) {
 func TestBarrierOfAQuietGroupOnFullDisks(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s, ls := ledgers(t, raftgroup.Options{})
+		c, s, ls := ledgers(t, api.Options{})
 		settled(t, c, s, ls)
 		awaitQuiet(c)
 		for _, n := range c.Nodes {
@@ -120,7 +121,7 @@ func TestBarrierOfAQuietGroupOnFullDisks(t *testing.T) {
 
 // silenceNet lets calls to one node hang, as they do when its machine has fallen silent.
 type silenceNet struct {
-	raftgroup.Network
+	api.Network
 	silent *atomic.Pointer[id.Node]
 }
 
@@ -140,7 +141,7 @@ func TestBarrierBehindASilentLeader(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		var silent atomic.Pointer[id.Node]
 		c.Tune = func(cfg *raftgroup.Config) { cfg.Network = silenceNet{cfg.Network, &silent} }
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(7), 3, api.Options{})
 		var ls []*ledger
 		for _, n := range c.Nodes {
 			ls = append(ls, newLedger(t).subscribe(n, s))
@@ -173,10 +174,10 @@ func TestBarrierAsTheLeaderBecomesTheOnlyVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		c.Net.SetLatency(30 * time.Millisecond)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		leader, _ := awaitLeader(c, s)
-		one := raftgroup.OptionsChange{Fields: []raftgroup.Option{raftgroup.OptionVoters, raftgroup.OptionPinnedDataCenters},
-			Options: raftgroup.Options{Voters: 1, PinnedDataCenters: []string{leader.DataCenter}}}
+		one := api.OptionsChange{Fields: []api.Option{api.OptionVoters, api.OptionPinnedDataCenters},
+			Options: api.Options{Voters: 1, PinnedDataCenters: []string{leader.DataCenter}}}
 		if _, err := leader.Host.Alter(t.Context(), s, one); err != nil {
 			t.Fatal(err)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -26,10 +27,10 @@ func TestLargeBaseIsNotProposedInARow(t *testing.T) {
 			log = &faultyLog{Log: cfg.Log.(*wal.Log)}
 			cfg.Log = log
 		}
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1})
 		log.hold(func(u wal.Update) bool { return len(u.Entries) > 0 && len(u.Entries[0].Data) >= 4<<20 })
 		j := newJournal(t, string(make([]byte, 4<<20)))
-		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		j.subscribe(c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		time.Sleep(5 * time.Second)
 		if n := log.waiting(); n != 1 {
 			t.Errorf("%d copies are on their way", n)
@@ -45,8 +46,8 @@ func TestUnsubscribeWhileTheProviderFails(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		s, host := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1}), c.Nodes[0].Host
-		sub, err := host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Passive: true, Provider: func() ([]byte, error) { return nil, errors.New("not yet") }})
+		s, host := c.Born(rig.Structure(9), 1, api.Options{Voters: 1}), c.Nodes[0].Host
+		sub, err := host.Subscribe(api.SubscriptionConfig{Structure: s, Passive: true, Provider: func() ([]byte, error) { return nil, errors.New("not yet") }})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,7 +65,7 @@ func TestUnsubscribeWhileTheProviderFails(t *testing.T) {
 			}
 			said = errors.Join(said, err)
 		}
-		if !errors.Is(said, raftgroup.ErrNeverCommitted) {
+		if !errors.Is(said, api.ErrNeverCommitted) {
 			t.Errorf("the proposal is not reported: %.200v", said)
 		}
 	})
@@ -76,7 +77,7 @@ type deafHost struct {
 	lost atomic.Bool
 }
 
-func (h *deafHost) HandleMessage(from id.Node, m raftgroup.Message) {
+func (h *deafHost) HandleMessage(from id.Node, m api.Message) {
 	if len(m.Bytes()) < 1<<20 || !h.lost.CompareAndSwap(false, true) {
 		h.Handler.HandleMessage(from, m)
 	}
@@ -98,10 +99,10 @@ func TestLargeBaseLostWithItsConnection(t *testing.T) {
 			deaf.Handler = n.Host
 			return deaf
 		}
-		s := c.Born(rig.Structure(9), 2, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 2, api.Options{})
 		c.Wait(time.Minute, "the leader", func() bool { return other.Host.Groups()[0].LeaderNode == leader.ID })
 		j := newJournal(t, string(make([]byte, 16<<20)))
-		j.subscribe(other, raftgroup.SubscriptionConfig{Structure: s})
+		j.subscribe(other, api.SubscriptionConfig{Structure: s})
 		j.propose("a", 1)
 		c.Wait(time.Minute, "the base to be lost", deaf.lost.Load)
 		other.Host.PeerDown(leader.ID)

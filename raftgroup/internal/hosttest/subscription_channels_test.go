@@ -6,14 +6,14 @@ import (
 	"testing/synctest"
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestChannelsRefuseWhatNeedsAStateMachine(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := rig.New(t, 1, 1), t.Context()
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(9), 1, raftgroup.Options{})})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: c.Born(rig.Structure(9), 1, api.Options{})})
 		proposeSingly(c, j, 1)
 		sub := j.sub
 		_, proposed := sub.ProposeAndWait(ctx, []byte("a"))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestOnlyShortSubscriptions: each subscription proposes a little and ends, as that of a request handler
@@ -22,10 +22,10 @@ func TestOnlyShortSubscriptions(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := rig.New(t, 3, 1)
 			const due, rounds, each = 20, 30, 3
-			s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: due})
+			s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: due})
 			n := c.Nodes[node]
 			for i := range rounds {
-				j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+				j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 				j.propose(fmt.Sprint("round", i), each)
 				close(j.sub.Propose())
 				ends(c, j)
@@ -45,14 +45,14 @@ func TestOnlyShortProcesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		const due, rounds = 100, 3
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: due})
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: due})
 		c.Net.SetLatency(20 * time.Millisecond)
 		for i := range rounds {
 			n, j := c.Add("dc1"), newJournal(t)
 			n.Start()
 			j.gate = make(chan struct{})
 			slow := func() ([]byte, error) { time.Sleep(5 * time.Second); return j.provide() } // a large state
-			j.subscribe(n, raftgroup.SubscriptionConfig{Structure: s, Join: true, Provider: slow})
+			j.subscribe(n, api.SubscriptionConfig{Structure: s, Join: true, Provider: slow})
 			j.propose(fmt.Sprint("round", i), due)
 			close(j.sub.Propose())
 			time.Sleep(10 * time.Second) // its consumer is behind for so long
@@ -71,10 +71,10 @@ func TestMakerThatNeverComes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		const due = 100 // more than a commit channel holds
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: due})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: due})
 		j := newJournal(t)
 		j.gate = make(chan struct{})
-		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		j.subscribe(c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		j.propose("a", due)
 		close(j.sub.Propose())
 		c.Wait(time.Minute, "the end of its session", func() bool {
@@ -92,8 +92,8 @@ func TestGrowthBesideLearnersThatComeAndGo(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{})
-		group := func() raftgroup.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
+		s := c.Born(rig.Structure(9), 1, api.Options{})
+		group := func() api.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
 		for i := 0; len(group().Voters) < 3; i++ {
 			if i == 10 {
 				t.Fatalf("voters %v: %s", group().Voters, group().Waits)
@@ -122,7 +122,7 @@ func TestManyLearnersLeaveAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const fleet = 30
 		c := rig.New(t, 1+fleet, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1})
 		learners := func() int { return len(c.Nodes[0].Host.Groups()[0].Learners) }
 		for _, n := range c.Nodes[1:] {
 			if err := n.Host.Join(s, c.Nodes[0].ID); err != nil {
@@ -143,7 +143,7 @@ func TestMakerThatHasFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		const due = 10
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: due})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: due})
 		j := newJournal(t)
 		failing := func() ([]byte, error) {
 			if j.count() > 0 {
@@ -151,7 +151,7 @@ func TestMakerThatHasFailed(t *testing.T) {
 			}
 			return j.provide()
 		}
-		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, Provider: failing})
+		j.subscribe(c.Nodes[0], api.SubscriptionConfig{Structure: s, Provider: failing})
 		j.propose("a", due)
 		close(j.sub.Propose())
 		c.Wait(5*time.Second, "the end of its session", func() bool {

@@ -12,11 +12,12 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // onceLog counts the entries that are read by EntriesOnce.
 type onceLog struct {
-	raftgroup.LogStore
+	api.LogStore
 	read *atomic.Int64
 }
 
@@ -40,7 +41,7 @@ func TestConsumerThatWaitsForItsDiskIsNotSlow(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 10})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 10})
 		leader, _ := awaitLeader(c, s)
 		slowSnapshotWrites(leader, 100<<10)
 		newBulky(t, leader, s, 2<<20).write(1<<20, 600*time.Millisecond)
@@ -58,7 +59,7 @@ func TestMakerCatchesUpPastThePageCache(t *testing.T) {
 		var read atomic.Int64
 		c := rig.New(t, 1, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.Log = onceLog{cfg.Log, &read} }
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 200})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 200})
 		leader, _ := awaitLeader(c, s)
 		slowSnapshotWrites(leader, 1<<20)
 		b := newBulky(t, leader, s, 2<<20)

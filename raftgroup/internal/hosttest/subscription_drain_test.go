@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -55,12 +56,12 @@ type drains struct {
 
 func newDrains(t *testing.T, c *rig.Cluster) *drains {
 	d := &drains{t: t, c: c, s: rig.Structure(9), n: c.Nodes[1]}
-	c.Born(d.s, 1, raftgroup.Options{Voters: 1})
-	d.first = subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: d.s})
+	c.Born(d.s, 1, api.Options{Voters: 1})
+	d.first = subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: d.s})
 	d.join()
 	d.j = newJournal(t)
 	d.j.gate = make(chan struct{})
-	d.j.subscribe(d.n, raftgroup.SubscriptionConfig{Structure: d.s})
+	d.j.subscribe(d.n, api.SubscriptionConfig{Structure: d.s})
 	d.j.proposeSlowly("r0-n1")
 	c.Wait(time.Minute, "all of it", func() bool { return d.first.count() == behind })
 	time.Sleep(time.Second) // the learner has heard, and settled it
@@ -106,7 +107,7 @@ func (d *drains) whole() {
 		d.t.Fatalf("the channel closed after %d of %d changes", len(got), behind)
 	}
 	same(d.t, d.first, d.j)
-	if errs := d.j.errors(); len(errs) > 0 && !d.j.told(raftgroup.ErrSlowConsumer) {
+	if errs := d.j.errors(); len(errs) > 0 && !d.j.told(api.ErrSlowConsumer) {
 		d.t.Errorf("errors: %v", errs)
 	}
 }
@@ -206,12 +207,12 @@ func TestDrainAfterHealing(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 11)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		n, rest := c.Nodes[2], []*rig.Node{c.Nodes[0], c.Nodes[1], c.Nodes[3]}
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		j := newJournal(t)
 		j.gate = make(chan struct{})
-		j.subscribe(n, raftgroup.SubscriptionConfig{Structure: s})
+		j.subscribe(n, api.SubscriptionConfig{Structure: s})
 		j.proposeSlowly("r0-n1")
 		c.Wait(time.Minute, "all of it", func() bool { return first.count() == behind })
 		close(j.sub.Propose())
@@ -274,8 +275,8 @@ func TestDrainOfWhatIsDeleted(t *testing.T) {
 				if how != "replica gone, then deleted" {
 					close(d.j.gate)
 				}
-				d.j.ended(c, raftgroup.ErrDeleted)
-				if d.j.count() >= behind || !d.j.told(raftgroup.ErrUndelivered) {
+				d.j.ended(c, api.ErrDeleted)
+				if d.j.count() >= behind || !d.j.told(api.ErrUndelivered) {
 					t.Errorf("%d of %d changes, errors %v", d.j.count(), behind, d.j.errors())
 				}
 			})
@@ -312,7 +313,7 @@ func TestDrainWithoutHope(t *testing.T) {
 				t.Fatal("ended while there was hope")
 			}
 			logs[d.n.ID].refuse(fmt.Errorf("%w: a test says so", wal.ErrFailed))
-			d.j.ended(c, raftgroup.ErrUndelivered)
+			d.j.ended(c, api.ErrUndelivered)
 		})
 	})
 	t.Run("log failed, window full", func(t *testing.T) { // nobody sees that the channel is closed
@@ -322,13 +323,13 @@ func TestDrainWithoutHope(t *testing.T) {
 			logs := faultyLogs(c)
 			d := newDrains(t, c)
 			close(d.j.gate)
-			j := subscribe(t, d.n, raftgroup.SubscriptionConfig{Structure: d.s, Window: 1})
+			j := subscribe(t, d.n, api.SubscriptionConfig{Structure: d.s, Window: 1})
 			synctest.Wait()
 			d.remove()
 			logs[d.n.ID].refuse(fmt.Errorf("%w: a test says so", wal.ErrFailed))
 			j.propose("r0-n2", 3)
 			close(j.sub.Propose())
-			j.ended(c, raftgroup.ErrNeverCommitted)
+			j.ended(c, api.ErrNeverCommitted)
 			d.j.ended(c, wal.ErrFailed)
 		})
 	})
@@ -339,14 +340,14 @@ func TestDrainWithoutHope(t *testing.T) {
 			d := newDrains(t, c)
 			j := newJournal(t)
 			j.gate = make(chan struct{})
-			j.subscribe(d.n, raftgroup.SubscriptionConfig{Structure: d.s, Passive: true})
+			j.subscribe(d.n, api.SubscriptionConfig{Structure: d.s, Passive: true})
 			j.proposeSlowly("r0-n2")
 			c.Wait(time.Minute, "all of it", func() bool { return d.first.count() == 2*behind })
 			close(j.sub.Propose())
 			time.Sleep(time.Second)
 			d.remove()
 			close(j.gate)
-			j.ended(c, raftgroup.ErrUndelivered)
+			j.ended(c, api.ErrUndelivered)
 			close(d.j.gate)
 		})
 	})
@@ -358,9 +359,9 @@ func TestUnsubscribeUnderLoad(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
-		sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: noState})
+		s := c.Born(rig.Structure(9), 1, api.Options{})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
+		sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: noState})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -401,7 +402,7 @@ func TestConsumeOfWhatIsDeleted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 2, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1, SnapshotEntries: 100})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1, SnapshotEntries: 100})
 		n := c.Nodes[1]
 		if err := n.Host.Join(s, c.Nodes[0].ID); err != nil {
 			t.Fatal(err)
@@ -409,7 +410,7 @@ func TestConsumeOfWhatIsDeleted(t *testing.T) {
 		c.Wait(time.Minute, "a learner", func() bool { _, l := voters(c, s); return l == 1 })
 		asked, fail := make(chan struct{}, 100), make(chan struct{})
 		calls := 0
-		sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
+		sub, err := n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
 			if calls++; calls == 1 {
 				return nil, nil
 			}
@@ -423,7 +424,7 @@ func TestConsumeOfWhatIsDeleted(t *testing.T) {
 		told := false
 		go func() {
 			for err := range sub.Errors() {
-				told = told || errors.Is(err, raftgroup.ErrDeleted)
+				told = told || errors.Is(err, api.ErrDeleted)
 			}
 		}()
 		consumed := make(chan error, 1)
@@ -456,7 +457,7 @@ func TestConsumeOfWhatIsDeleted(t *testing.T) {
 		n.Host.GiveUp(s, surely)
 		select {
 		case err := <-consumed:
-			if !errors.Is(err, raftgroup.ErrClosed) || !errors.Is(err, raftgroup.ErrDeleted) {
+			if !errors.Is(err, api.ErrClosed) || !errors.Is(err, api.ErrDeleted) {
 				t.Errorf("consume: %v", err)
 			}
 		case <-time.After(time.Minute):

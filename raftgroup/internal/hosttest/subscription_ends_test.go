@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestGivenUpProposalIsTheCallers: the bytes in the error are the caller's to use again, while the
@@ -22,13 +23,13 @@ import (
 func TestGivenUpProposalIsTheCallers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s, ls := ledgers(t, raftgroup.Options{})
+		c, s, ls := ledgers(t, api.Options{})
 		at := (slices.Index(c.Nodes, settled(t, c, s, ls)) + 1) % len(c.Nodes) // a follower
 		c.Net.SetLatency(20 * time.Millisecond)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		_, err := ls[at].sub.ProposeAndWait(ctx, []byte("meant"))
-		var failed *raftgroup.ProposalError
+		var failed *api.ProposalError
 		if !errors.As(err, &failed) || string(failed.Proposal) != "meant" {
 			t.Fatal(err)
 		}
@@ -51,10 +52,10 @@ func TestReaderBehindADeletion(t *testing.T) {
 	for _, changes := range []int{behind, room + 1} {
 		synctest.Test(t, func(t *testing.T) {
 			c := rig.New(t, 1, 1)
-			s, n := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1}), c.Nodes[0]
-			writer, reader := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}), newJournal(t)
+			s, n := c.Born(rig.Structure(9), 1, api.Options{Voters: 1}), c.Nodes[0]
+			writer, reader := subscribe(t, n, api.SubscriptionConfig{Structure: s}), newJournal(t)
 			reader.gate = make(chan struct{})
-			reader.subscribe(n, raftgroup.SubscriptionConfig{Structure: s})
+			reader.subscribe(n, api.SubscriptionConfig{Structure: s})
 			for i := range changes { // an entry for each
 				writer.propose(fmt.Sprint(i), 1)
 				c.Wait(time.Minute, "its commit", func() bool { return writer.count() > i })
@@ -63,13 +64,13 @@ func TestReaderBehindADeletion(t *testing.T) {
 			if err := n.Host.EndGroup(t.Context(), s, key.Incarnation.Birth); err != nil {
 				t.Fatal(err)
 			}
-			writer.ended(c, raftgroup.ErrDeleted)
+			writer.ended(c, api.ErrDeleted)
 			if err := n.Host.RemoveEnded(t.Context(), key); err != nil {
 				t.Fatal(err)
 			}
 			close(reader.gate)
-			reader.ended(c, raftgroup.ErrDeleted)
-			if short := changes == behind; short != (reader.count() < changes) || short != reader.told(raftgroup.ErrUndelivered) {
+			reader.ended(c, api.ErrDeleted)
+			if short := changes == behind; short != (reader.count() < changes) || short != reader.told(api.ErrUndelivered) {
 				t.Errorf("%d of %d changes, errors %v", reader.count(), changes, reader.errors())
 			}
 		})
@@ -78,7 +79,7 @@ func TestReaderBehindADeletion(t *testing.T) {
 
 // slowReads is a log each of whose reads takes a second, once it is slow.
 type slowReads struct {
-	raftgroup.LogStore
+	api.LogStore
 	slow *atomic.Bool
 }
 
@@ -97,15 +98,15 @@ func TestShutdownBesideAFastReader(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		var slow atomic.Bool
 		c.Tune = func(cfg *raftgroup.Config) { cfg.Log = slowReads{cfg.Log, &slow} }
-		s, n := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1}), c.Nodes[0]
-		writer := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		s, n := c.Born(rig.Structure(9), 1, api.Options{Voters: 1}), c.Nodes[0]
+		writer := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		const changes = 20
 		for i := range changes {
 			writer.sub.Propose() <- fmt.Appendf(nil, "%600000d", i)
 		}
 		c.Wait(time.Minute, "all of it", func() bool { return writer.count() == changes })
 		slow.Store(true)
-		reader := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		reader := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		c.Wait(time.Minute, "the first one", func() bool { return reader.count() > 0 })
 		n.Stop()
 		if got := reader.count(); got > changes/2 {
@@ -125,14 +126,14 @@ func TestLateWordOfADeletion(t *testing.T) {
 		c := rig.New(t, 2, 1)
 		c.StartAll()
 		s, n := rig.Structure(9), c.Nodes[1]
-		before := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+		before := subscribe(t, n, api.SubscriptionConfig{Structure: s, Join: true})
 		var since *journal
 		n.Host.GiveUp(s, func() bool {
-			since = subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+			since = subscribe(t, n, api.SubscriptionConfig{Structure: s, Join: true})
 			return true
 		})
-		before.ended(c, raftgroup.ErrDeleted)
-		c.Born(s, 1, raftgroup.Options{Voters: 1})
+		before.ended(c, api.ErrDeleted)
+		c.Born(s, 1, api.Options{Voters: 1})
 		since.propose("new", 1)
 		c.Wait(time.Minute, "a change of the new life", func() bool { return since.count() == 1 })
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -44,10 +45,10 @@ func TestProposalsExpireWhileNothingCanBeProposed(t *testing.T) {
 					log = &faultyLog{Log: cfg.Log.(*wal.Log)}
 					cfg.Log = log
 				}
-				s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
-				other := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+				s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1})
+				other := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 				join(t, c, log, s)
-				j := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s, ProposalTimeout: 5 * time.Second})
+				j := subscribe(t, c.Nodes[1], api.SubscriptionConfig{Structure: s, ProposalTimeout: 5 * time.Second})
 				j.propose("before", 1)
 				c.Wait(time.Minute, "a change", func() bool { return j.count() == 1 })
 
@@ -56,11 +57,11 @@ func TestProposalsExpireWhileNothingCanBeProposed(t *testing.T) {
 				time.Sleep(time.Second)
 				j.propose("late", 1)
 				time.Sleep(4 * time.Second)
-				if j.told(raftgroup.ErrProposalExpired) {
+				if j.told(api.ErrProposalExpired) {
 					t.Error("given up before its time")
 				}
 				time.Sleep(2 * time.Second)
-				if !j.told(raftgroup.ErrProposalExpired) {
+				if !j.told(api.ErrProposalExpired) {
 					t.Errorf("not given up after 6 s; errors %v", j.errors())
 				}
 				fault.end(t, c, log, s)

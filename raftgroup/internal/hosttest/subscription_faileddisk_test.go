@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -69,7 +70,7 @@ func TestDrainFromAFailedDisk(t *testing.T) {
 				time.Sleep(time.Second) // the replica has stopped
 				close(d.j.gate)
 				ends(c, d.j)
-				if whole := d.j.count() == behind+large; whole == alone || d.j.told(raftgroup.ErrUndelivered) != alone {
+				if whole := d.j.count() == behind+large; whole == alone || d.j.told(api.ErrUndelivered) != alone {
 					t.Errorf("it ended after %d of %d changes; errors %v", d.j.count(), behind+large, d.j.errors())
 				}
 			})
@@ -84,10 +85,10 @@ func TestConsumeFromAFailedDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		disk := newFailingDisk(c, c.Nodes[0])
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1, SnapshotEntries: 100})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1, SnapshotEntries: 100})
 		asked, answer := make(chan struct{}), make(chan struct{})
 		calls := 0
-		sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
+		sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
 			if calls++; calls == 1 {
 				return nil, nil
 			}
@@ -125,7 +126,7 @@ func TestConsumeFromAFailedDisk(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Fatal("the consumer waits for what cannot be read")
 		}
-		if !errors.Is(loaded, raftgroup.ErrClosed) {
+		if !errors.Is(loaded, api.ErrClosed) {
 			t.Errorf("consume: %v", loaded)
 		}
 	})

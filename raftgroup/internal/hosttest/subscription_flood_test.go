@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -28,7 +29,7 @@ func flooded(t *testing.T) (*rig.Cluster, id.Structure) {
 			cfg.Log = &pacedLog{LogStore: cfg.Log, rate: floodDisk}
 		}
 	}
-	return c, c.Born(rig.Structure(9), 3, raftgroup.Options{})
+	return c, c.Born(rig.Structure(9), 3, api.Options{})
 }
 
 // flood is a subscription that proposes as fast as it may, until the test ends.
@@ -38,7 +39,7 @@ type flood struct {
 }
 
 func newFlood(t *testing.T, n *rig.Node, s id.Structure, mark byte) *flood {
-	sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) { return nil, nil }})
+	sub, err := n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) { return nil, nil }})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +88,7 @@ func TestFloodLeavesRoom(t *testing.T) {
 				began, before := time.Now(), f.all.Load()
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 				defer cancel()
-				if _, err := c.Nodes[2].Host.Alter(ctx, s, raftgroup.OptionsChange{}); err != nil {
+				if _, err := c.Nodes[2].Host.Alter(ctx, s, api.OptionsChange{}); err != nil {
 					t.Errorf("change of options: %v", err)
 				}
 				if _, err := readIndex(c.Nodes[0].Host, ctx, s); err != nil {
@@ -130,7 +131,7 @@ func TestLargeChangeOnSlowDisks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 3 * floodDisk
 		c, s := flooded(t)
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, MaxProposal: size})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s, MaxProposal: size})
 		j.sub.Propose() <- make([]byte, size)
 		c.Wait(time.Minute, "the large change", func() bool { return j.count() == 1 })
 		j.propose("small", 1)

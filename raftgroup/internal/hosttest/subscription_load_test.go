@@ -20,6 +20,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
@@ -62,12 +63,12 @@ func TestLoadOfDamagedSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail = 1000 }
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 100})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 100})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		first.propose("a", 120)
 		ref := held(c, 0)
 		damage(t, c.Nodes[2], ref)
-		late := subscribe(t, c.Nodes[2], raftgroup.SubscriptionConfig{Structure: s})
+		late := subscribe(t, c.Nodes[2], api.SubscriptionConfig{Structure: s})
 		c.Wait(time.Minute, "the load", func() bool { return late.count() == 120 })
 		first.propose("b", 10)
 		c.Wait(time.Minute, "what follows", func() bool { return late.count() == 130 })
@@ -86,8 +87,8 @@ func TestServedSnapshotIsMended(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 100})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 100})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		first.propose("a", 120)
 		ref, key := held(c, 0), c.Nodes[2].Host.Groups()[0].Group
 		damage(t, c.Nodes[2], ref)
@@ -135,13 +136,13 @@ func TestLoadFallsBackToNewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail = 1000 }
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 100})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 100})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		first.propose("a", 120)
 		ref := held(c, 0)
 		late := newJournal(t)
 		late.gate = make(chan struct{}) // the nil waits
-		late.subscribe(c.Nodes[2], raftgroup.SubscriptionConfig{Structure: s})
+		late.subscribe(c.Nodes[2], api.SubscriptionConfig{Structure: s})
 		time.Sleep(time.Second)
 		first.propose("b", 120)
 		held(c, ref.Commits)
@@ -159,11 +160,11 @@ func TestBaseTooLarge(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		large := make([]byte, 32<<20+1)
 		calls := 0
 		j := newJournal(t, "base")
-		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
+		j.subscribe(c.Nodes[0], api.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
 			if calls++; calls <= 3 {
 				return large, nil
 			}
@@ -171,7 +172,7 @@ func TestBaseTooLarge(t *testing.T) {
 		}})
 		j.propose("a", 10)
 		c.Wait(time.Minute, "the base and ten commits", func() bool { return j.count() == 11 })
-		other := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s})
+		other := subscribe(t, c.Nodes[1], api.SubscriptionConfig{Structure: s})
 		c.Wait(time.Minute, "the same elsewhere", func() bool { return other.count() == 11 })
 		same(t, j, other)
 		errs := j.errors()
@@ -179,7 +180,7 @@ func TestBaseTooLarge(t *testing.T) {
 			t.Errorf("%d errors: %v", len(errs), errs)
 		}
 		for _, err := range errs {
-			if !errors.Is(err, raftgroup.ErrBaseTooLarge) {
+			if !errors.Is(err, api.ErrBaseTooLarge) {
 				t.Error(err)
 			}
 		}
@@ -198,15 +199,15 @@ func TestSubscribeBehindAnUnnamedSnapshot(t *testing.T) {
 			log = &faultyLog{Log: c.Nodes[0].Log}
 			cfg.Log, cfg.CompactionTail = log, 1
 		}
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 20})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 20})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		log.silence(func(u wal.Update) bool { return u.Compact != nil })
 		for range 40 {
 			first.propose("a", 1)
 			time.Sleep(100 * time.Millisecond)
 		}
 		c.Wait(time.Minute, "the frame of a snapshot", func() bool { return log.unanswered() > 0 })
-		late := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		late := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		time.Sleep(5 * time.Second)
 		log.speak()
 		c.Wait(time.Minute, "all changes", func() bool { return first.count() == 40 && late.count() == 40 })
@@ -230,7 +231,7 @@ func TestLaggingConsumerDoesNotGoBack(t *testing.T) {
 			log = &faultyLog{Log: n.Log}
 			cfg.Log, cfg.CompactionTail = log, 1
 		}
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 20})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 20})
 		fast, slow := newLedger(t).subscribe(n, s), newLedger(t).subscribe(n, s)
 		propose := func(changes int) {
 			for range changes {
@@ -292,7 +293,7 @@ func testConsumerKeepsItsState(t *testing.T, blocks bool) {
 				net.Network, cfg.Network = cfg.Network, net
 			}
 		}
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1, SnapshotEntries: 100})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1, SnapshotEntries: 100})
 		join := func() {
 			t.Helper()
 			if err := n.Host.Join(s, leader.ID); err != nil {
@@ -301,7 +302,7 @@ func testConsumerKeepsItsState(t *testing.T, blocks bool) {
 			c.Wait(time.Minute, "a learner", func() bool { g, ok := n.Host.Group(s); return ok && g.Status().Role == "learner" })
 		}
 		join()
-		fast, slow := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s}), newJournal(t)
+		fast, slow := subscribe(t, n, api.SubscriptionConfig{Structure: s}), newJournal(t)
 		sent := 0
 		propose := func(changes int) {
 			for range changes {
@@ -322,7 +323,7 @@ func testConsumerKeepsItsState(t *testing.T, blocks bool) {
 			}
 			return slow.provide()
 		}
-		if slow.sub, err = n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: provide}); err != nil {
+		if slow.sub, err = n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: provide}); err != nil {
 			t.Fatal(err)
 		}
 		next := func() []byte { // this goroutine is the consumer
@@ -391,8 +392,8 @@ func TestLoadOfUnreadableSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail = 1000 }
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 100})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 100})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		first.propose("a", 120)
 		ref := held(c, 0)
 		c.Wait(time.Minute, "a copy at the third", func() bool { return c.Nodes[2].Snapshots.Verify(1, ref) == nil })
@@ -407,7 +408,7 @@ func TestLoadOfUnreadableSnapshot(t *testing.T) {
 			}
 			return nil
 		})
-		late := subscribe(t, c.Nodes[2], raftgroup.SubscriptionConfig{Structure: s})
+		late := subscribe(t, c.Nodes[2], api.SubscriptionConfig{Structure: s})
 		c.Wait(time.Minute, "the load", func() bool { return late.count() == 120 })
 		same(t, first, late)
 		mu.Lock()
@@ -451,8 +452,8 @@ func TestShutdownCutsALoadShort(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		n, s := c.Nodes[0], c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 10})
-		first := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		n, s := c.Nodes[0], c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 10})
+		first := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		first.propose(strings.Repeat("a", 1<<20), 10)
 		c.Wait(time.Minute, "a snapshot", func() bool { return held(c, 0).Size > 10<<20 })
 		n.FS.SetFault(func(op memfs.Op, name string, _, size int64) error {
@@ -461,7 +462,7 @@ func TestShutdownCutsALoadShort(t *testing.T) {
 			}
 			return nil
 		})
-		sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: first.provide})
+		sub, err := n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: first.provide})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -471,7 +472,7 @@ func TestShutdownCutsALoadShort(t *testing.T) {
 		synctest.Wait()
 		began := time.Now()
 		n.Stop()
-		if took, err := time.Since(began), <-loaded; took > 10*time.Second || !errors.Is(err, raftgroup.ErrClosed) {
+		if took, err := time.Since(began), <-loaded; took > 10*time.Second || !errors.Is(err, api.ErrClosed) {
 			t.Errorf("the shutdown took %v, and the load came to %v", took, err)
 		}
 	})

@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // actor is a state machine made of functions; what is nil does nothing.
@@ -50,7 +51,7 @@ func (a *actor) Restore(from io.Reader) error {
 }
 
 // act has a state machine subscribe on the first of n nodes.
-func act(t *testing.T, n int, cfg raftgroup.SubscriptionConfig, opt raftgroup.Options) (*rig.Cluster, id.Structure, *raftgroup.Subscription) {
+func act(t *testing.T, n int, cfg api.SubscriptionConfig, opt api.Options) (*rig.Cluster, id.Structure, *raftgroup.Subscription) {
 	t.Helper()
 	c := rig.New(t, n, 1)
 	c.StartAll()
@@ -77,11 +78,11 @@ func TestNothingIsAppliedAfterAShutdown(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var applied atomic.Int64
-		c, _, sub := act(t, 1, raftgroup.SubscriptionConfig{Machine: &actor{apply: func(uint64, [][]byte) []any {
+		c, _, sub := act(t, 1, api.SubscriptionConfig{Machine: &actor{apply: func(uint64, [][]byte) []any {
 			time.Sleep(50 * time.Millisecond)
 			applied.Add(1)
 			return nil
-		}}}, raftgroup.Options{})
+		}}}, api.Options{})
 		for i := range 300 {
 			if err := sub.Send(t.Context(), fmt.Append(nil, i)); err != nil {
 				t.Fatal(err)
@@ -101,7 +102,7 @@ func TestNothingIsAppliedAfterAShutdown(t *testing.T) {
 func TestSendEndsWithItsSubscription(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, _, sub := act(t, 3, raftgroup.SubscriptionConfig{Machine: &actor{}, Window: 20_000, ProposalTimeout: 3 * time.Second}, raftgroup.Options{})
+		c, _, sub := act(t, 3, api.SubscriptionConfig{Machine: &actor{}, Window: 20_000, ProposalTimeout: 3 * time.Second}, api.Options{})
 		mustPropose(t, sub, 1)
 		c.Partition(c.Nodes[:1], c.Nodes[1:])
 		sent := 0
@@ -119,12 +120,12 @@ func TestSendEndsWithItsSubscription(t *testing.T) {
 		if err := sub.Unsubscribe(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if err := <-blocked; !errors.Is(err, raftgroup.ErrNeverCommitted) {
+		if err := <-blocked; !errors.Is(err, api.ErrNeverCommitted) {
 			t.Errorf("who waited for room: %v", err)
 		}
 		reported := 1 // the one that did not fit
 		for err := range sub.Errors() {
-			if errors.Is(err, raftgroup.ErrProposalExpired) {
+			if errors.Is(err, api.ErrProposalExpired) {
 				reported++
 			}
 		}
@@ -138,7 +139,7 @@ func TestSendEndsWithItsSubscription(t *testing.T) {
 func TestBarrierOfABrokenStateMachine(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, _, ls := ledgers(t, raftgroup.Options{})
+		_, _, ls := ledgers(t, api.Options{})
 		mustPropose(t, ls[1].sub, 1)
 		gate := make(chan struct{})
 		ls[1].panicAt("poison")
@@ -150,7 +151,7 @@ func TestBarrierOfABrokenStateMachine(t *testing.T) {
 		go func() { got <- ls[1].sub.ReadBarrier(t.Context()) }()
 		time.Sleep(time.Second)
 		close(gate)
-		if err := <-got; !errors.Is(err, raftgroup.ErrStateMachine) {
+		if err := <-got; !errors.Is(err, api.ErrStateMachine) {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -160,15 +161,15 @@ func TestBarrierOfABrokenStateMachine(t *testing.T) {
 func TestStateMachineThatEndsItsGoroutine(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		_, _, sub := act(t, 1, raftgroup.SubscriptionConfig{Machine: &actor{apply: func(uint64, [][]byte) []any { runtime.Goexit(); return nil }}}, raftgroup.Options{})
-		if _, err := sub.ProposeAndWait(t.Context(), []byte("x")); !errors.Is(err, raftgroup.ErrNoResult) {
+		_, _, sub := act(t, 1, api.SubscriptionConfig{Machine: &actor{apply: func(uint64, [][]byte) []any { runtime.Goexit(); return nil }}}, api.Options{})
+		if _, err := sub.ProposeAndWait(t.Context(), []byte("x")); !errors.Is(err, api.ErrNoResult) {
 			t.Errorf("who waited: %v", err)
 		}
 		var said error
 		for err := range sub.Errors() {
 			said = errors.Join(said, err)
 		}
-		if !errors.Is(said, raftgroup.ErrStateMachine) {
+		if !errors.Is(said, api.ErrStateMachine) {
 			t.Errorf("errors: %v", said)
 		}
 	})
@@ -181,15 +182,15 @@ func TestCutShortSnapshots(t *testing.T) {
 	t.Run("base", func(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
-			_, _, sub := act(t, 1, raftgroup.SubscriptionConfig{Machine: &actor{capture: func() (func(io.Writer) error, error) {
+			_, _, sub := act(t, 1, api.SubscriptionConfig{Machine: &actor{capture: func() (func(io.Writer) error, error) {
 				return func(w io.Writer) error {
 					for range 33 {
 						_, _ = io.Copy(w, io.LimitReader(bytes.NewReader(make([]byte, 1<<20)), 1<<20)) // by ReadFrom, if w has it
 					}
 					return nil
 				}, nil
-			}}}, raftgroup.Options{})
-			if err := <-sub.Errors(); !errors.Is(err, raftgroup.ErrBaseTooLarge) || !errors.Is(err, raftgroup.ErrStateMachine) {
+			}}}, api.Options{})
+			if err := <-sub.Errors(); !errors.Is(err, api.ErrBaseTooLarge) || !errors.Is(err, api.ErrStateMachine) {
 				t.Errorf("got %v", err)
 			}
 		})
@@ -199,7 +200,7 @@ func TestCutShortSnapshots(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := rig.New(t, 3, 1)
 			c.Tune = func(cfg *raftgroup.Config) { cfg.SnapshotBandwidth = 64 << 20 }
-			s := c.Born(rig.Structure(7), 3, raftgroup.Options{SnapshotEntries: 50})
+			s := c.Born(rig.Structure(7), 3, api.Options{SnapshotEntries: 50})
 			closing, lines := make(chan struct{}), 0
 			var begun atomic.Bool
 			m := &actor{apply: func(_ uint64, changes [][]byte) []any { lines += len(changes); return nil }}
@@ -216,7 +217,7 @@ func TestCutShortSnapshots(t *testing.T) {
 					return nil
 				}, nil
 			}
-			sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: m})
+			sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: m})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -227,7 +228,7 @@ func TestCutShortSnapshots(t *testing.T) {
 				t.Fatal(err)
 			}
 			var restored atomic.Int64
-			if _, err = c.Nodes[1].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: &actor{restore: func(from io.Reader) error {
+			if _, err = c.Nodes[1].Host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: &actor{restore: func(from io.Reader) error {
 				state, err := io.ReadAll(from)
 				restored.Store(int64(bytes.Count(state, []byte("\n"))))
 				return err
@@ -249,7 +250,7 @@ func TestEachCaptureIsWritten(t *testing.T) {
 	for _, panics := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			var captured, written atomic.Int64
-			c, _, sub := act(t, 1, raftgroup.SubscriptionConfig{Machine: &actor{capture: func() (func(io.Writer) error, error) {
+			c, _, sub := act(t, 1, api.SubscriptionConfig{Machine: &actor{capture: func() (func(io.Writer) error, error) {
 				captured.Add(1)
 				return func(io.Writer) error {
 					if written.Add(1) > 1 && panics {
@@ -257,7 +258,7 @@ func TestEachCaptureIsWritten(t *testing.T) {
 					}
 					return nil
 				}, nil
-			}}}, raftgroup.Options{SnapshotEntries: 50})
+			}}}, api.Options{SnapshotEntries: 50})
 			mustPropose(t, sub, 1)
 			disk := c.Nodes[0].FS
 			if !panics {
@@ -288,7 +289,7 @@ func TestRestoreThatNeverSucceeds(t *testing.T) {
 	t.Parallel()
 	for _, deleted := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			c, s, ls := ledgers(t, raftgroup.Options{SnapshotEntries: 50})
+			c, s, ls := ledgers(t, api.Options{SnapshotEntries: 50})
 			mustPropose(t, ls[0].sub, 120)
 			time.Sleep(time.Minute)
 			late := newLedger(t)
@@ -307,7 +308,7 @@ func TestRestoreThatNeverSucceeds(t *testing.T) {
 				}
 			}
 			for err := range late.sub.Errors() { // ends
-				if cutShort := deleted && errors.Is(err, raftgroup.ErrUndelivered); !errors.Is(err, raftgroup.ErrStateMachine) && !errors.Is(err, raftgroup.ErrDeleted) && !cutShort {
+				if cutShort := deleted && errors.Is(err, api.ErrUndelivered); !errors.Is(err, api.ErrStateMachine) && !errors.Is(err, api.ErrDeleted) && !cutShort {
 					t.Error(err)
 				}
 			}
@@ -320,12 +321,12 @@ func TestRestoreThatNeverSucceeds(t *testing.T) {
 func TestRestoreWaitsForAFile(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s, ls := ledgers(t, raftgroup.Options{SnapshotEntries: 50})
+		c, s, ls := ledgers(t, api.Options{SnapshotEntries: 50})
 		mustPropose(t, ls[0].sub, 120)
 		time.Sleep(time.Minute)
 		disk := c.Nodes[1].FS
 		var calls atomic.Int64
-		sub, err := c.Nodes[1].Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: &actor{restore: func(from io.Reader) error {
+		sub, err := c.Nodes[1].Host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: &actor{restore: func(from io.Reader) error {
 			if calls.Add(1) == 1 {
 				disk.SetFault(func(op memfs.Op, name string, _, _ int64) error {
 					if op == memfs.OpOpen && strings.Contains(name, "snapshots") {
@@ -354,7 +355,7 @@ func TestRestoreWaitsForAFile(t *testing.T) {
 func TestBarrierOfWhatIsDeleted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s, ls := ledgers(t, raftgroup.Options{})
+		c, s, ls := ledgers(t, api.Options{})
 		c.Net.SetLatency(20 * time.Millisecond)
 		ended := make(chan error, len(ls))
 		for _, l := range ls {
@@ -372,7 +373,7 @@ func TestBarrierOfWhatIsDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range ls {
-			if err := <-ended; !errors.Is(err, raftgroup.ErrDeleted) {
+			if err := <-ended; !errors.Is(err, api.ErrDeleted) {
 				t.Errorf("got %v", err)
 			}
 		}
@@ -384,13 +385,13 @@ func TestBarrierOfWhatIsDeleted(t *testing.T) {
 func TestProposeKnowsWhy(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, _, ls := ledgers(t, raftgroup.Options{})
+		c, _, ls := ledgers(t, api.Options{})
 		mustPropose(t, ls[0].sub, 1)
 		over, cancel := context.WithCancel(t.Context())
 		cancel()
 		_, err := ls[0].sub.ProposeAndWait(over, []byte("late"))
 		for _, err := range []error{err, ls[0].sub.Send(over, []byte("late"))} {
-			if !errors.Is(err, raftgroup.ErrNeverCommitted) || !errors.Is(err, context.Canceled) {
+			if !errors.Is(err, api.ErrNeverCommitted) || !errors.Is(err, context.Canceled) {
 				t.Errorf("with a context that has ended: %v", err)
 			}
 		}
@@ -398,10 +399,10 @@ func TestProposeKnowsWhy(t *testing.T) {
 		mustPropose(t, ls[1].sub, 1)
 		_, _ = ls[1].sub.ProposeAndWait(t.Context(), []byte("poison"))
 		time.Sleep(time.Second)
-		if _, err := ls[1].sub.ProposeAndWait(t.Context(), []byte("after")); !errors.Is(err, raftgroup.ErrStateMachine) {
+		if _, err := ls[1].sub.ProposeAndWait(t.Context(), []byte("after")); !errors.Is(err, api.ErrStateMachine) {
 			t.Errorf("after a panic: %v", err)
 		}
-		if err := ls[1].sub.ReadBarrier(t.Context()); !errors.Is(err, raftgroup.ErrStateMachine) {
+		if err := ls[1].sub.ReadBarrier(t.Context()); !errors.Is(err, api.ErrStateMachine) {
 			t.Errorf("a read after a panic: %v", err)
 		}
 		c.Partition(c.Nodes[:1], c.Nodes[1:])
@@ -419,7 +420,7 @@ func TestProposeKnowsWhy(t *testing.T) {
 			}
 		}
 		c.StopAll()
-		if err := <-waiting; !errors.Is(err, raftgroup.ErrOutcomeUnknown) || !errors.Is(err, raftgroup.ErrClosed) {
+		if err := <-waiting; !errors.Is(err, api.ErrOutcomeUnknown) || !errors.Is(err, api.ErrClosed) {
 			t.Errorf("at the shutdown: %v", err)
 		}
 	})
@@ -429,7 +430,7 @@ func TestProposeKnowsWhy(t *testing.T) {
 func TestProposedWhileItIsDeleted(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s, ls := ledgers(t, raftgroup.Options{})
+		c, s, ls := ledgers(t, api.Options{})
 		for _, l := range ls {
 			mustPropose(t, l.sub, 1)
 		}
@@ -445,7 +446,7 @@ func TestProposedWhileItIsDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Net.Heal()
-		if err := <-waiting; !errors.Is(err, raftgroup.ErrNeverCommitted) || !errors.Is(err, raftgroup.ErrDeleted) {
+		if err := <-waiting; !errors.Is(err, api.ErrNeverCommitted) || !errors.Is(err, api.ErrDeleted) {
 			t.Error(err)
 		}
 	})
@@ -464,11 +465,11 @@ func TestWriteOfASnapshotFails(t *testing.T) {
 				}
 				return func(io.Writer) error { return nil }, nil
 			}
-			_, _, sub := act(t, 1, raftgroup.SubscriptionConfig{Machine: m}, raftgroup.Options{SnapshotEntries: 50})
+			_, _, sub := act(t, 1, api.SubscriptionConfig{Machine: m}, api.Options{SnapshotEntries: 50})
 			mustPropose(t, sub, 60)
 			select {
 			case err := <-sub.Errors():
-				if !errors.Is(err, raftgroup.ErrStateMachine) {
+				if !errors.Is(err, api.ErrStateMachine) {
 					t.Errorf("got %v", err)
 				}
 			case <-time.After(time.Minute):

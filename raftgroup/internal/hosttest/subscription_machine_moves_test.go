@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -30,7 +31,7 @@ func TestBarriersAcrossLeaders(t *testing.T) {
 			c := rig.New(t, 3, seed)
 			c.Net.SetLatency(15 * time.Millisecond)
 			c.Net.SetLoss(0.02)
-			s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 100})
+			s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 100})
 			var ls []*ledger
 			for _, n := range c.Nodes {
 				ls = append(ls, newLedger(t).subscribe(n, s))
@@ -50,7 +51,7 @@ func TestBarriersAcrossLeaders(t *testing.T) {
 						ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 						line := fmt.Sprintf("%d-%d", w, i)
 						_, err := l.sub.ProposeAndWait(ctx, []byte(line))
-						if err == nil || errors.Is(err, raftgroup.ErrNoResult) {
+						if err == nil || errors.Is(err, api.ErrNoResult) {
 							if reader.sub.ReadBarrier(ctx) == nil {
 								barriers[w]++
 								if !slices.Contains(reader.all(), line) {
@@ -93,7 +94,7 @@ func TestResultsAsReplicasMove(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			c := rig.New(t, 4, seed)
 			c.Net.SetLatency(20 * time.Millisecond)
-			s := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 60})
+			s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 60})
 			moved := c.Nodes[1]
 			l, other := newLedger(t).subscribe(moved, s), newLedger(t).subscribe(c.Nodes[0], s)
 			stop := make(chan struct{})
@@ -111,7 +112,7 @@ func TestResultsAsReplicasMove(t *testing.T) {
 						place, err := l.sub.ProposeAndWait(t.Context(), []byte(line))
 						l.mu.Lock()
 						switch applied := l.applied[line]; {
-						case errors.Is(err, raftgroup.ErrNoResult) && applied:
+						case errors.Is(err, api.ErrNoResult) && applied:
 							t.Errorf("seed %d: %s: %v, and it was applied here", seed, line, err)
 						case err == nil && l.lines[place.(int)-1] != line:
 							t.Errorf("seed %d: the result of %s is the place of %s", seed, line, l.lines[place.(int)-1])
@@ -150,7 +151,7 @@ func TestBarrierOfALoneVoterThatStartsAgain(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		c.StartAll()
 		s, n := rig.Structure(7), c.Nodes[0]
-		c.Born(s, 1, raftgroup.Options{})
+		c.Born(s, 1, api.Options{})
 		first := newLedger(t).subscribe(n, s)
 		for i := range 10 {
 			if _, err := first.sub.ProposeAndWait(t.Context(), fmt.Append(nil, i)); err != nil {
@@ -190,7 +191,7 @@ func TestUnsubscribeAfterTheProducersReplicaMoved(t *testing.T) {
 		c.Tune = func(cfg *raftgroup.Config) {
 			cfg.ReplaceAfter, cfg.SessionTimeout, cfg.SnapshotTimeout = 5*time.Second, time.Hour, time.Hour
 		}
-		s, moved := c.Born(rig.Structure(9), 3, raftgroup.Options{SnapshotEntries: 5}), c.Nodes[1]
+		s, moved := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 5}), c.Nodes[1]
 		l := newLedger(t).subscribe(moved, s)
 		time.Sleep(5 * time.Second) // for the base
 		l.mu.Lock()

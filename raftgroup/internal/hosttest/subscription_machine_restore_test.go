@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestRestoreUnderAnotherReplica: a state machine lags and is to load a snapshot, which fails. Before that is tried again its
@@ -53,7 +54,7 @@ func (story restoreStory) run(t *testing.T) {
 			net.Network, cfg.Network = cfg.Network, net
 		}
 	}
-	s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1, SnapshotEntries: 100})
+	s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1, SnapshotEntries: 100})
 	join := func() {
 		if err := n.Host.Join(s, leader.ID); err != nil {
 			t.Fatal(err)
@@ -102,7 +103,7 @@ func (story restoreStory) run(t *testing.T) {
 	}
 	close(gate)
 	for err := range slow.sub.Errors() {
-		if !errors.Is(err, raftgroup.ErrSlowConsumer) {
+		if !errors.Is(err, api.ErrSlowConsumer) {
 			break // the load has failed
 		}
 	}

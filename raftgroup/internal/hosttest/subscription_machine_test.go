@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // ledger is a state machine whose state is the list of its changes. The result of a
@@ -39,7 +40,7 @@ func newLedger(t testing.TB) *ledger { return &ledger{t: t, applied: make(map[st
 
 func (l *ledger) subscribe(n *rig.Node, s id.Structure) *ledger {
 	l.t.Helper()
-	sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: l})
+	sub, err := n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: l})
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -155,7 +156,7 @@ func (l *ledger) drainErrors() (out []error) {
 }
 
 // ledgers has three nodes subscribe to one structure with state machines.
-func ledgers(t *testing.T, opt raftgroup.Options) (*rig.Cluster, id.Structure, []*ledger) {
+func ledgers(t *testing.T, opt api.Options) (*rig.Cluster, id.Structure, []*ledger) {
 	c := rig.New(t, 3, 1)
 	s := c.Born(rig.Structure(7), 3, opt)
 	var ls []*ledger
@@ -180,7 +181,7 @@ func sameLedgers(t testing.TB, ls ...*ledger) {
 func TestStateMachines(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s, ls := ledgers(t, raftgroup.Options{SnapshotEntries: 200})
+		c, s, ls := ledgers(t, api.Options{SnapshotEntries: 200})
 		c.Net.SetLoss(0.05)
 		const proposers, each = 5, 100
 		var working sync.WaitGroup
@@ -190,7 +191,7 @@ func TestStateMachines(t *testing.T) {
 					for i := range each {
 						line := fmt.Sprintf("%d-%d-%d", n, p, i)
 						place, err := l.sub.ProposeAndWait(t.Context(), []byte(line))
-						if errors.Is(err, raftgroup.ErrNoResult) {
+						if errors.Is(err, api.ErrNoResult) {
 							continue // it came with a snapshot
 						}
 						if err != nil {
@@ -233,7 +234,7 @@ func TestStateMachines(t *testing.T) {
 func TestSendKeepsOrder(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, _, ls := ledgers(t, raftgroup.Options{})
+		c, _, ls := ledgers(t, api.Options{})
 		l := ls[2]
 		const n = 5000
 		for i := range n {
@@ -256,11 +257,11 @@ func TestSendKeepsOrder(t *testing.T) {
 			l.sub.Send(t.Context(), []byte("late")),
 			func() error { _, err := l.sub.ProposeAndWait(t.Context(), []byte("late")); return err }(),
 		} {
-			if !errors.Is(err, raftgroup.ErrNeverCommitted) || !errors.Is(err, raftgroup.ErrClosed) {
+			if !errors.Is(err, api.ErrNeverCommitted) || !errors.Is(err, api.ErrClosed) {
 				t.Errorf("after the end: %v", err)
 			}
 		}
-		if err := l.sub.ReadBarrier(t.Context()); !errors.Is(err, raftgroup.ErrClosed) {
+		if err := l.sub.ReadBarrier(t.Context()); !errors.Is(err, api.ErrClosed) {
 			t.Errorf("read after the end: %v", err)
 		}
 		c.StopAll()
@@ -275,7 +276,7 @@ func TestSendKeepsOrder(t *testing.T) {
 func TestReadBarrier(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, _, ls := ledgers(t, raftgroup.Options{})
+		c, _, ls := ledgers(t, api.Options{})
 		c.Net.SetLatency(20 * time.Millisecond)
 		for i := range 60 {
 			writer, reader := ls[i%3], ls[(i+i/3+1)%3]
@@ -307,7 +308,7 @@ func TestReadBarrier(t *testing.T) {
 		}
 		ctx, cancel = context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if _, err := ls[0].sub.ProposeAndWait(ctx, []byte("from the minority")); !errors.Is(err, raftgroup.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := ls[0].sub.ProposeAndWait(ctx, []byte("from the minority")); !errors.Is(err, api.ErrOutcomeUnknown) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("without a quorum: %v", err)
 		}
 		c.Net.Heal()
@@ -322,7 +323,7 @@ func TestReadBarrier(t *testing.T) {
 func TestChangesGoOnBesideASnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s, ls := ledgers(t, raftgroup.Options{SnapshotEntries: 100})
+		c, s, ls := ledgers(t, api.Options{SnapshotEntries: 100})
 		for _, l := range ls { // which have all begun by then
 			if _, err := l.sub.ProposeAndWait(t.Context(), []byte("begun")); err != nil {
 				t.Fatal(err)
@@ -376,7 +377,7 @@ func TestChangesGoOnBesideASnapshot(t *testing.T) {
 func TestRestoreThatFails(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, s, ls := ledgers(t, raftgroup.Options{SnapshotEntries: 50})
+		c, s, ls := ledgers(t, api.Options{SnapshotEntries: 50})
 		for i := range 120 {
 			if _, err := ls[0].sub.ProposeAndWait(t.Context(), fmt.Append(nil, i)); err != nil {
 				t.Fatal(err)
@@ -392,7 +393,7 @@ func TestRestoreThatFails(t *testing.T) {
 		c.Wait(time.Minute, "all of it", func() bool { return late.count() == 120 })
 		sameLedgers(t, ls[0], late)
 		errs := late.drainErrors()
-		if len(errs) != 3 || !errors.Is(errs[0], raftgroup.ErrStateMachine) || !strings.Contains(errs[0].Error(), "no room for it") {
+		if len(errs) != 3 || !errors.Is(errs[0], api.ErrStateMachine) || !strings.Contains(errs[0].Error(), "no room for it") {
 			t.Errorf("errors: %v", errs)
 		}
 	})
@@ -403,19 +404,19 @@ func TestRestoreThatFails(t *testing.T) {
 func TestPanickingStateMachine(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, _, ls := ledgers(t, raftgroup.Options{})
+		c, _, ls := ledgers(t, api.Options{})
 		ls[1].panicAt("poison")
-		if _, err := ls[1].sub.ProposeAndWait(t.Context(), []byte("poison")); !errors.Is(err, raftgroup.ErrNoResult) {
+		if _, err := ls[1].sub.ProposeAndWait(t.Context(), []byte("poison")); !errors.Is(err, api.ErrNoResult) {
 			t.Errorf("its own change: %v", err)
 		}
 		c.Wait(time.Minute, "the end of the subscription", func() bool {
-			return errors.Is(ls[1].sub.Send(t.Context(), []byte("late")), raftgroup.ErrNeverCommitted)
+			return errors.Is(ls[1].sub.Send(t.Context(), []byte("late")), api.ErrNeverCommitted)
 		})
 		var said error
 		for err := range ls[1].sub.Errors() {
 			said = errors.Join(said, err)
 		}
-		if !errors.Is(said, raftgroup.ErrStateMachine) || !strings.Contains(said.Error(), "cannot take poison") {
+		if !errors.Is(said, api.ErrStateMachine) || !strings.Contains(said.Error(), "cannot take poison") {
 			t.Errorf("errors: %v", said)
 		}
 		for _, l := range []*ledger{ls[0], ls[2]} {
@@ -432,7 +433,7 @@ func TestPanickingStateMachine(t *testing.T) {
 func TestShutdownLeavesAStateMachineBehind(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c, _, ls := ledgers(t, raftgroup.Options{})
+		c, _, ls := ledgers(t, api.Options{})
 		gate := make(chan struct{})
 		defer close(gate)
 		if _, err := ls[0].sub.ProposeAndWait(t.Context(), []byte("first")); err != nil {
@@ -446,7 +447,7 @@ func TestShutdownLeavesAStateMachineBehind(t *testing.T) {
 		}()
 		c.Wait(time.Minute, "the second change at another node", func() bool { return ls[1].count() == 2 })
 		time.Sleep(11 * time.Second)
-		if errs := ls[0].drainErrors(); len(errs) != 1 || !errors.Is(errs[0], raftgroup.ErrSlowConsumer) {
+		if errs := ls[0].drainErrors(); len(errs) != 1 || !errors.Is(errs[0], api.ErrSlowConsumer) {
 			t.Errorf("errors: %v", errs)
 		}
 		began := time.Now()
@@ -454,7 +455,7 @@ func TestShutdownLeavesAStateMachineBehind(t *testing.T) {
 		if took := time.Since(began); took > 5*time.Second {
 			t.Errorf("the shutdown took %s", took)
 		}
-		if err := <-got; !errors.Is(err, raftgroup.ErrNoResult) || !errors.Is(err, raftgroup.ErrClosed) {
+		if err := <-got; !errors.Is(err, api.ErrNoResult) || !errors.Is(err, api.ErrClosed) {
 			t.Errorf("who waited: %v", err)
 		}
 	})
@@ -465,8 +466,8 @@ func TestStateMachinesBesideChannels(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 2, 1)
-		s := c.Born(rig.Structure(7), 1, raftgroup.Options{SnapshotEntries: 50})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(7), 1, api.Options{SnapshotEntries: 50})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		l := newLedger(t).subscribe(c.Nodes[0], s)
 		go j.propose("j", 200)
 		for i := range 200 {

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -23,8 +24,8 @@ func TestSessionOfASubscriptionThatEndedAlone(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 2, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1, SnapshotEntries: 50})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1, SnapshotEntries: 50})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		n := c.Nodes[1]
 		join := func() {
 			t.Helper()
@@ -35,10 +36,10 @@ func TestSessionOfASubscriptionThatEndedAlone(t *testing.T) {
 		}
 		g, _ := c.Nodes[0].Host.Group(s)
 		join()
-		stays := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		stays := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		count := 0
 		for round := range 3 {
-			j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+			j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 			j.propose(fmt.Sprintf("r%d-n1", round), 3)
 			stays.propose(fmt.Sprintf("r%d-n2", round), 3)
 			count += 6
@@ -74,14 +75,14 @@ func TestSnapshotIsNotAskedOfANodeWithoutAReplica(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1, SnapshotEntries: 50})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1, SnapshotEntries: 50})
 		var subs []*journal
 		for _, n := range c.Nodes[1:] { // the older session is the one that is asked first
 			if err := n.Host.Join(s, c.Nodes[0].ID); err != nil {
 				t.Fatal(err)
 			}
 			c.Wait(time.Minute, "a learner", func() bool { return holds(n, s) })
-			j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+			j := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 			j.propose("a", 1)
 			subs = append(subs, j)
 			c.Wait(time.Minute, "it", func() bool { return j.count() == len(subs) })
@@ -111,21 +112,21 @@ func TestSubscribeAndEndAtOnce(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{MaxSessions: 4})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{MaxSessions: 4})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		first.propose("a", 1)
 		c.Wait(time.Minute, "a change", func() bool { return first.count() == 1 })
 		c.Net.SetLatency(50 * time.Millisecond)
 		for range 3 {
-			j := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s})
+			j := subscribe(t, c.Nodes[1], api.SubscriptionConfig{Structure: s})
 			close(j.sub.Propose())
 			ends(c, j)
 		}
 		time.Sleep(time.Second)
-		last := subscribe(t, c.Nodes[2], raftgroup.SubscriptionConfig{Structure: s})
+		last := subscribe(t, c.Nodes[2], api.SubscriptionConfig{Structure: s})
 		last.propose("b", 1)
 		c.Wait(time.Minute, "another one", func() bool { return last.count() == 2 })
-		if last.told(raftgroup.ErrTooManySessions) {
+		if last.told(api.ErrTooManySessions) {
 			t.Error("there was no place")
 		}
 	})
@@ -137,10 +138,10 @@ func TestSessionWithoutAReplicaExpires(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1})
 		var subs []*journal
 		for _, n := range c.Nodes[1:] {
-			j := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+			j := subscribe(t, n, api.SubscriptionConfig{Structure: s, Join: true})
 			j.propose("a", 1)
 			subs = append(subs, j)
 			c.Wait(time.Minute, "its change", func() bool { return j.count() == len(subs) })
@@ -200,11 +201,11 @@ func newDetachedOwners(t *testing.T) *detachedOwners {
 	d := &detachedOwners{Cluster: rig.New(t, 2, 1)}
 	d.Wrap = func(n *rig.Node) rig.Handler { return detachingHandler{Handler: n.Host, of: d} }
 	d.mayJoin.Store(true)
-	s := d.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
+	s := d.Born(rig.Structure(9), 1, api.Options{Voters: 1})
 	d.group, _ = d.Nodes[0].Host.Group(s)
 	owner := d.Nodes[1]
-	leaves := subscribe(t, owner, raftgroup.SubscriptionConfig{Structure: s, Join: true})
-	d.stays = subscribe(t, owner, raftgroup.SubscriptionConfig{Structure: s, Join: true})
+	leaves := subscribe(t, owner, api.SubscriptionConfig{Structure: s, Join: true})
+	d.stays = subscribe(t, owner, api.SubscriptionConfig{Structure: s, Join: true})
 	leaves.propose("a", 1)
 	d.stays.propose("b", 1)
 	d.Wait(time.Minute, "both changes", func() bool { return leaves.count() == 2 && d.stays.count() == 2 })
@@ -225,7 +226,7 @@ func (d *detachedOwners) finish(t *testing.T) {
 	d.stays.propose("c", 1)
 	d.Wait(5*time.Minute, "a change through the kept session", func() bool { return d.stays.count() == 3 })
 	d.Wait(time.Minute, "one session", func() bool { return d.group.Status().Sessions == 1 })
-	if d.stays.told(raftgroup.ErrSessionEnded) {
+	if d.stays.told(api.ErrSessionEnded) {
 		t.Error("the session of a live subscription has ended")
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // restoringProxy is a proxy that counts the calls of Restore.
@@ -18,10 +18,10 @@ func TestProxyLoadsNoSnapshot(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 5})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 5})
 		host := c.Nodes[0].Host
-		write := func(m raftgroup.StateMachine) {
-			sub, err := host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: m, AllowEmpty: true})
+		write := func(m api.StateMachine) {
+			sub, err := host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: m, AllowEmpty: true})
 			for i := 0; i < 10 && err == nil; i++ {
 				_, err = sub.ProposeAndWait(t.Context(), []byte("change"))
 			}

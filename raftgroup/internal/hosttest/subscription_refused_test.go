@@ -7,6 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -16,13 +17,13 @@ func TestTooManySessions(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1, MaxSessions: 1})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1, MaxSessions: 1})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		first.propose("first", 1)
 		c.Wait(time.Minute, "a change", func() bool { return first.count() == 1 })
-		second := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		second := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		second.propose("second", 1)
-		c.Wait(time.Minute, "a word of it", func() bool { return second.told(raftgroup.ErrTooManySessions) })
+		c.Wait(time.Minute, "a word of it", func() bool { return second.told(api.ErrTooManySessions) })
 		time.Sleep(time.Second) // the status shows that entry too
 		g, _ := c.Nodes[0].Host.Group(s)
 		before := g.Status().Applied
@@ -50,12 +51,12 @@ func TestSubscribeOnAFullDisk(t *testing.T) {
 			log = &faultyLog{Log: cfg.Log.(*wal.Log)}
 			cfg.Log = log
 		}
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{Voters: 1})
-		first := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 1, api.Options{Voters: 1})
+		first := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		log.refuse(wal.ErrDiskFull)
 		first.propose("a", 1)
 		c.Wait(time.Minute, "it to be noticed", func() bool { return first.told(wal.ErrDiskFull) })
-		second := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		second := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		time.Sleep(time.Second)
 		if !second.told(wal.ErrDiskFull) {
 			t.Errorf("told nothing but %v", second.errors())

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestTwoBases has two first subscribers bring different bases at the same
@@ -23,11 +24,11 @@ func TestTwoBases(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ {
 		synctest.Test(t, func(t *testing.T) {
 			c := rig.New(t, 3, seed)
-			s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+			s := c.Born(rig.Structure(1), 3, api.Options{})
 			var js []*journal
 			for i, n := range c.Nodes {
 				j := newJournal(t, fmt.Sprintf("base-%d", i))
-				j.subscribe(n, raftgroup.SubscriptionConfig{Structure: s})
+				j.subscribe(n, api.SubscriptionConfig{Structure: s})
 				js = append(js, j)
 			}
 			for i, j := range js {
@@ -57,10 +58,10 @@ func TestEmptyBaseAgainstFull(t *testing.T) {
 	for seed := uint64(1); seed <= 20; seed++ {
 		synctest.Test(t, func(t *testing.T) {
 			c := rig.New(t, 3, seed)
-			s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+			s := c.Born(rig.Structure(1), 3, api.Options{})
 			empty, full := newJournal(t), newJournal(t, "base")
 			for i, j := range []*journal{empty, full} {
-				j.subscribe(c.Nodes[(int(seed)+i)%3], raftgroup.SubscriptionConfig{Structure: s})
+				j.subscribe(c.Nodes[(int(seed)+i)%3], api.SubscriptionConfig{Structure: s})
 			}
 			empty.sub.Propose() <- []byte("one")
 			full.sub.Propose() <- []byte("two")
@@ -86,11 +87,11 @@ func TestProviderFailsAtMake(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 1, 1)
-		s := c.Born(rig.Structure(1), 1, raftgroup.Options{SnapshotEntries: 100})
+		s := c.Born(rig.Structure(1), 1, api.Options{SnapshotEntries: 100})
 		j := newJournal(t, "base")
 		var calls atomic.Int64
 		broken := errors.New("broken")
-		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
+		j.subscribe(c.Nodes[0], api.SubscriptionConfig{Structure: s, Provider: func() ([]byte, error) {
 			switch calls.Add(1) {
 			case 2:
 				return nil, broken
@@ -121,7 +122,7 @@ func TestProviderFailsAtMake(t *testing.T) {
 		}
 		var failed int
 		for _, err := range j.errs {
-			if errors.Is(err, raftgroup.ErrProvider) {
+			if errors.Is(err, api.ErrProvider) {
 				failed++
 			}
 			if strings.Contains(err.Error(), "in the provider") && !strings.Contains(err.Error(), "subscription_rendezvous_test.go:") {
@@ -142,11 +143,11 @@ func TestSlowConsumerJumps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail = 1 }
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{SnapshotEntries: 1000})
+		s := c.Born(rig.Structure(1), 3, api.Options{SnapshotEntries: 1000})
 		slow := newJournal(t)
 		slow.gate = make(chan struct{})
-		slow.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, Window: 64 << 10})
-		fast := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s})
+		slow.subscribe(c.Nodes[0], api.SubscriptionConfig{Structure: s, Window: 64 << 10})
+		fast := subscribe(t, c.Nodes[1], api.SubscriptionConfig{Structure: s})
 		// Far more than its window and its commit channel hold: a consumer that
 		// stalls does not stop its own proposals.
 		for i := range 10_000 {
@@ -166,7 +167,7 @@ func TestSlowConsumerJumps(t *testing.T) {
 		}
 		warned := false
 		for _, err := range slow.errs {
-			warned = warned || errors.Is(err, raftgroup.ErrSlowConsumer)
+			warned = warned || errors.Is(err, api.ErrSlowConsumer)
 		}
 		if !warned {
 			t.Errorf("no warning about the slow consumer: %v", slow.errs)
@@ -184,11 +185,11 @@ func TestDeletedWhileASnapshotIsDue(t *testing.T) {
 		c := rig.New(t, 1, 1)
 		c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail = 1 }
 		n := c.Nodes[0]
-		s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 100})
-		first := subscribe(t, n, raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 100})
+		first := subscribe(t, n, api.SubscriptionConfig{Structure: s})
 		first.propose("r0-n1", 1)
 		c.Wait(time.Minute, "the base", func() bool { return first.count() == 1 })
-		sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Provider: noState})
+		sub, err := n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: noState})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -217,13 +218,13 @@ func TestDeletedWhileASnapshotIsDue(t *testing.T) {
 		if err := n.Host.RemoveEnded(t.Context(), key); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := sub.Consume(); !errors.Is(err, raftgroup.ErrClosed) {
+		if _, err := sub.Consume(); !errors.Is(err, api.ErrClosed) {
 			t.Fatalf("consume: %v", err)
 		}
 		for err := range sub.Errors() {
 			j.errs = append(j.errs, err)
 		}
-		if !j.told(raftgroup.ErrDeleted) || !j.told(raftgroup.ErrUndelivered) {
+		if !j.told(api.ErrDeleted) || !j.told(api.ErrUndelivered) {
 			t.Errorf("%d of %d changes, errors %v", read, behind, j.errs)
 		}
 	})
@@ -236,8 +237,8 @@ func TestConsumerProposes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
-		sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{
+		s := c.Born(rig.Structure(1), 3, api.Options{})
+		sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{
 			Structure: s, Window: 1024, Provider: func() ([]byte, error) { return nil, nil },
 		})
 		if err != nil {
@@ -263,9 +264,9 @@ func TestNoQuorum(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
 		j := newJournal(t)
-		j.subscribe(c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s, ProposalTimeout: 5 * time.Second})
+		j.subscribe(c.Nodes[0], api.SubscriptionConfig{Structure: s, ProposalTimeout: 5 * time.Second})
 		j.propose("a", 10)
 		c.Wait(time.Minute, "ten lines", func() bool { return j.count() == 10 })
 		c.Nodes[1].Stop()
@@ -278,8 +279,8 @@ func TestNoQuorum(t *testing.T) {
 		c.Nodes[1].Start()
 		c.Wait(time.Minute, "ten errors or lines", func() bool { return j.count()+len(j.errors()) == 20 })
 		for _, err := range j.errors() {
-			var pe *raftgroup.ProposalError
-			if !errors.As(err, &pe) || !errors.Is(err, raftgroup.ErrProposalExpired) || !strings.HasPrefix(string(pe.Proposal), "b-") {
+			var pe *api.ProposalError
+			if !errors.As(err, &pe) || !errors.Is(err, api.ErrProposalExpired) || !strings.HasPrefix(string(pe.Proposal), "b-") {
 				t.Errorf("error %v", err)
 			}
 		}
@@ -294,8 +295,8 @@ func TestShutdownReports(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
-		s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
-		j := subscribe(t, c.Nodes[0], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(1), 3, api.Options{})
+		j := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
 		j.propose("a", 10)
 		c.Wait(time.Minute, "ten lines", func() bool { return j.count() == 10 })
 		c.Nodes[1].Stop()
@@ -306,15 +307,15 @@ func TestShutdownReports(t *testing.T) {
 		<-j.done
 		got := make(map[string]bool)
 		for _, err := range j.errs {
-			var pe *raftgroup.ProposalError
-			if errors.As(err, &pe) && (errors.Is(err, raftgroup.ErrOutcomeUnknown) || errors.Is(err, raftgroup.ErrNeverCommitted)) {
+			var pe *api.ProposalError
+			if errors.As(err, &pe) && (errors.Is(err, api.ErrOutcomeUnknown) || errors.Is(err, api.ErrNeverCommitted)) {
 				got[string(pe.Proposal)] = true
 			}
 		}
 		if len(got) != 500 {
 			t.Errorf("%d of 500 proposals reported", len(got))
 		}
-		if _, err := j.sub.Consume(); !errors.Is(err, raftgroup.ErrClosed) {
+		if _, err := j.sub.Consume(); !errors.Is(err, api.ErrClosed) {
 			t.Errorf("consume after the end: %v", err)
 		}
 	})
@@ -328,8 +329,8 @@ func TestShutdownReportsWhatWaits(t *testing.T) {
 	for _, pause := range []time.Duration{0, time.Millisecond, 10 * time.Millisecond} { // between two errors that are read
 		synctest.Test(t, func(t *testing.T) {
 			c := rig.New(t, 3, 1)
-			s := c.Born(rig.Structure(1), 3, raftgroup.Options{})
-			sub, err := c.Nodes[0].Host.Subscribe(raftgroup.SubscriptionConfig{
+			s := c.Born(rig.Structure(1), 3, api.Options{})
+			sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{
 				Structure: s, Window: 64 << 10, Provider: func() ([]byte, error) { return nil, nil },
 			})
 			if err != nil {
@@ -352,7 +353,7 @@ func TestShutdownReportsWhatWaits(t *testing.T) {
 			go func() {
 				defer close(done)
 				for err := range sub.Errors() {
-					var pe *raftgroup.ProposalError
+					var pe *api.ProposalError
 					if errors.As(err, &pe) {
 						if got[string(pe.Proposal)] != nil {
 							t.Errorf("twice: %.40q", err)

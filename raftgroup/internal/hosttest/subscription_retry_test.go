@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestFewCopiesOfWhatIsSlow: each sync takes longer than a proposer waits at first. What is in the leader's
@@ -23,7 +24,7 @@ func TestFewCopiesOfWhatIsSlow(t *testing.T) {
 			disks = append(disks, &pacedLog{LogStore: cfg.Log, rate: 1 << 30})
 			cfg.Log = disks[len(disks)-1]
 		}
-		cfg := raftgroup.SubscriptionConfig{Structure: c.Born(rig.Structure(7), 3, raftgroup.Options{})}
+		cfg := api.SubscriptionConfig{Structure: c.Born(rig.Structure(7), 3, api.Options{})}
 		leader, _ := awaitLeader(c, cfg.Structure)
 		j := subscribe(t, leader, cfg)
 		entriesFor := func(do func()) uint64 {
@@ -52,7 +53,7 @@ func TestLearnerResendsWhenItsLeaderIsElectedAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 1)
-		s := c.Born(rig.Structure(7), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(7), 3, api.Options{})
 		leader, _ := awaitLeader(c, s)
 		own, learner := newLedger(t).subscribe(leader, s), newLedger(t).subscribe(c.Nodes[3], s)
 		if _, err := learner.sub.ProposeAndWait(t.Context(), []byte("first")); err != nil {

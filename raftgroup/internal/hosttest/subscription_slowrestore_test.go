@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // slowRestorer is a state machine with a constant state and a Restore that takes 13 s.
@@ -41,9 +42,9 @@ func TestLogIsRetainedForASlowRestore(t *testing.T) {
 				c := rig.New(t, 1, 1)
 				c.Tune = func(cfg *raftgroup.Config) { cfg.CompactionTail, cfg.CompactionBytes = 1, tc.compactionBytes }
 				n := c.Nodes[0]
-				s := c.Born(rig.Structure(9), 1, raftgroup.Options{SnapshotEntries: 100})
+				s := c.Born(rig.Structure(9), 1, api.Options{SnapshotEntries: 100})
 				attach := func(m *slowRestorer) *raftgroup.Subscription {
-					sub, err := n.Host.Subscribe(raftgroup.SubscriptionConfig{Structure: s, Machine: m, AllowEmpty: true})
+					sub, err := n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Machine: m, AllowEmpty: true})
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -64,7 +65,7 @@ func TestLogIsRetainedForASlowRestore(t *testing.T) {
 				reader := attach(&slow)
 				write(30 * time.Second)
 				reloading := func() error { return n.Host.SubscriptionObstacles().Reloading[s] }
-				if loads := slow.restores.Load(); loads == 0 || (loads > 1) != tc.loops || errors.Is(reloading(), raftgroup.ErrSlowConsumer) != tc.loops {
+				if loads := slow.restores.Load(); loads == 0 || (loads > 1) != tc.loops || errors.Is(reloading(), api.ErrSlowConsumer) != tc.loops {
 					t.Errorf("%d loads, reported: %v", loads, reloading())
 				}
 				c.Wait(time.Minute, "the report to clear", func() bool { return reloading() == nil })

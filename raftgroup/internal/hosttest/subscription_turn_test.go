@@ -11,12 +11,13 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
 // distantLog takes as much as it is given, and answers each write some time later.
 type distantLog struct {
-	raftgroup.LogStore
+	api.LogStore
 	mu   sync.Mutex
 	last chan struct{} // closed when the write before has been handed on
 }
@@ -50,8 +51,8 @@ func TestSmallChangeOnABusyDisk(t *testing.T) {
 						cfg.Log = &distantLog{LogStore: cfg.Log}
 					}
 				}
-				s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
-				own, other := subscribe(t, c.Nodes[slow], raftgroup.SubscriptionConfig{Structure: s}), subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s})
+				s := c.Born(rig.Structure(9), 3, api.Options{})
+				own, other := subscribe(t, c.Nodes[slow], api.SubscriptionConfig{Structure: s}), subscribe(t, c.Nodes[1], api.SubscriptionConfig{Structure: s})
 				own.propose("first", 1)
 				other.propose("first", 1)
 				c.Wait(time.Minute, "both", func() bool { return own.count() == 2 })
@@ -73,14 +74,14 @@ func TestSmallChangeOnABusyDisk(t *testing.T) {
 
 // busyOnce is a network that has no room for one append to a node, when it is told so.
 type busyOnce struct {
-	raftgroup.Network
+	api.Network
 	to   id.Node
 	busy *atomic.Bool
 }
 
-func (n busyOnce) Send(to id.Node, m raftgroup.Message) error {
+func (n busyOnce) Send(to id.Node, m api.Message) error {
 	if to == n.to && !m.Urgent && n.busy.CompareAndSwap(true, false) {
-		return raftgroup.ErrBusy
+		return api.ErrBusy
 	}
 	return n.Network.Send(to, m)
 }
@@ -98,8 +99,8 @@ func TestBacklogEndsUnderLoad(t *testing.T) {
 				cfg.Log, cfg.Network = &distantLog{LogStore: cfg.Log}, busyOnce{cfg.Network, c.Nodes[2].ID, &busy}
 			}
 		}
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
-		proposer, other := subscribe(t, c.Nodes[1], raftgroup.SubscriptionConfig{Structure: s}), subscribe(t, c.Nodes[2], raftgroup.SubscriptionConfig{Structure: s})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
+		proposer, other := subscribe(t, c.Nodes[1], api.SubscriptionConfig{Structure: s}), subscribe(t, c.Nodes[2], api.SubscriptionConfig{Structure: s})
 		proposer.propose("first", 1)
 		c.Wait(time.Minute, "a change", func() bool { return other.count() == 1 })
 		for i := range 500 {

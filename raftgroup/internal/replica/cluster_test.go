@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
@@ -30,7 +31,7 @@ func (h stageHost) Replica(s id.Structure) (*replica.Replica, bool) {
 	return (*replica.Replica)(g), ok
 }
 
-func (h stageHost) Manual(cfg raftgroup.SubscriptionConfig) (*subscription.Manual, error) {
+func (h stageHost) Manual(cfg api.SubscriptionConfig) (*subscription.Manual, error) {
 	m, err := h.SubscribeManually(cfg)
 	return (*subscription.Manual)(m), err
 }
@@ -63,7 +64,7 @@ func TestJointIsLeft(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 5, 51)
-		s := c.Born(rig.Structure(9), 5, raftgroup.Options{Voters: 3})
+		s := c.Born(rig.Structure(9), 5, api.Options{Voters: 3})
 		leader := awaitLeader(c, s)
 		st := replicaOn(leader, s).Status()
 		var others []id.Replica
@@ -80,7 +81,7 @@ func TestJointIsLeft(t *testing.T) {
 		if err := replicaOn(leader, s).StickJoint([2]id.Replica(others[:2]), others[2]); err != nil {
 			t.Fatal(err)
 		}
-		now := func() raftgroup.GroupStatus { g, _ := leader.Host.Group(s); return g.Status() }
+		now := func() api.GroupStatus { g, _ := leader.Host.Group(s); return g.Status() }
 		c.Wait(10*time.Second, "a joint membership", func() bool { return now().Joint })
 		time.Sleep(1500 * time.Millisecond)
 		if st := now(); !st.Joint || !st.IsLeader {
@@ -100,7 +101,7 @@ func TestQuietReplicasReleaseTheirState(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 3)
-		s := c.Born(rig.Structure(9), 3, raftgroup.Options{})
+		s := c.Born(rig.Structure(9), 3, api.Options{})
 		for range 2 {
 			c.Wait(time.Minute, "all replicas to quiesce", func() bool {
 				return !slices.ContainsFunc(c.Nodes, func(n *rig.Node) bool { return !replicaOn(n, s).Status().Quiet })

@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 )
 
@@ -21,7 +22,7 @@ func (w *world) copyInto(restored *world, index int) *shardset.Group {
 	modelrig.Is(w.t, subject.Restore(bytes.NewReader(state.Bytes())), nil)
 	modelrig.Is(w.t, twin.Restore(bytes.NewReader(state.Bytes())), nil)
 	restored.drivers[index] = modelrig.NewDriver[Outcome](w.t, 0, subject, twin)
-	export := modelrig.Must(raftgroup.SnapshotExport(raftgroup.Options{}, &state, int64(state.Len())))(w.t)
+	export := modelrig.Must(raftgroup.SnapshotExport(api.Options{}, &state, int64(state.Len())))(w.t)
 	return modelrig.Must(shardset.Scan(export, id.Structure{}, shardset.DepthAll))(w.t)
 }
 

@@ -17,7 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/internal/text/reason"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // printStatus prints everything that a node knows, for -verbose.
@@ -194,7 +194,7 @@ func CountVoters(g nodestatus.Structure) (voters, dead int) {
 
 // runs reports whether the replica on this node takes part in its group. Else it knows of no leader, whether or not there is one.
 func runs(g nodestatus.Structure) bool {
-	return g.Role != string(raftgroup.RoleStopped) && g.Role != string(raftgroup.RoleAwaitingSnapshot)
+	return g.Role != string(api.RoleStopped) && g.Role != string(api.RoleAwaitingSnapshot)
 }
 
 func isSiteWaiting(s nodestatus.Status) bool {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // TestWithoutALeader: a short election is no alarm; voters whose nodes are dead are to be started.
@@ -34,7 +34,7 @@ func TestWithoutALeader(t *testing.T) {
 // TestReplicaThatKnowsNothing: one that has stopped, or cannot start, knows no leader. Its structure may well have one.
 func TestReplicaThatKnowsNothing(t *testing.T) {
 	t.Parallel()
-	for _, role := range []raftgroup.Role{raftgroup.RoleStopped, raftgroup.RoleAwaitingSnapshot} {
+	for _, role := range []api.Role{api.RoleStopped, api.RoleAwaitingSnapshot} {
 		var out display.Printer
 		g := nodestatus.Structure{Role: string(role)}
 		printPlaces(&out, nodestatus.Status{NodeID: "N", Structures: []nodestatus.Structure{g}})

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -222,7 +223,7 @@ func (s *Service) Tail(ctx context.Context, node id.Node, req TailRequest) (raft
 	}
 	var a tailAnswer
 	if len(data) < 4 || uint64(binary.LittleEndian.Uint32(data)) > uint64(len(data)-4) {
-		return raftgroup.LogRun{}, fmt.Errorf("node %s cannot serve the archiver: %w", node, raftgroup.ErrUpgradeRequired)
+		return raftgroup.LogRun{}, fmt.Errorf("node %s cannot serve the archiver: %w", node, api.ErrUpgradeRequired)
 	}
 	end := 4 + int(binary.LittleEndian.Uint32(data))
 	if err := json.Unmarshal(data[4:end], &a); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestResolve(t *testing.T) {
@@ -95,14 +95,14 @@ func (o *oneStructure) SetLabels(_ context.Context, labels []catalog.Labeled) er
 
 func (*oneStructure) Kept() []id.Group { return nil }
 
-func (o *oneStructure) GroupStatus(s id.Structure) (raftgroup.GroupStatus, bool) {
+func (o *oneStructure) GroupStatus(s id.Structure) (api.GroupStatus, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return raftgroup.GroupStatus{Group: id.Group{Structure: s, Incarnation: id.Incarnation{Birth: o.record.Birth}}, Subscriptions: 1}, true
+	return api.GroupStatus{Group: id.Group{Structure: s, Incarnation: id.Incarnation{Birth: o.record.Birth}}, Subscriptions: 1}, true
 }
 
-func (*oneStructure) Statuses() iter.Seq[*raftgroup.GroupStatus] {
-	return func(func(*raftgroup.GroupStatus) bool) {}
+func (*oneStructure) Statuses() iter.Seq[*api.GroupStatus] {
+	return func(func(*api.GroupStatus) bool) {}
 }
 
 func TestLostLabelIsRecordedAgain(t *testing.T) {

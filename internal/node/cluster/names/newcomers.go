@@ -6,7 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // newcomers schedules the reads of the labels of structures that are new on this node.
@@ -23,7 +23,7 @@ type reread struct {
 func (n *newcomers) add(s id.Structure, now time.Time) { n.rereads[s] = reread{now, minPause} }
 
 // due notes the new replicas, and returns the structures whose labels are to be read now.
-func (n *newcomers) due(replicas iter.Seq[*raftgroup.GroupStatus], now time.Time) (structures []id.Structure) {
+func (n *newcomers) due(replicas iter.Seq[*api.GroupStatus], now time.Time) (structures []id.Structure) {
 	for g := range replicas {
 		if !n.seen[g.Group] && g.Group.Structure != catalog.ID {
 			n.seen[g.Group] = true
@@ -43,7 +43,7 @@ func (n *newcomers) due(replicas iter.Seq[*raftgroup.GroupStatus], now time.Time
 }
 
 // prune forgets the replicas that are gone.
-func (n *newcomers) prune(replicas iter.Seq[*raftgroup.GroupStatus]) {
+func (n *newcomers) prune(replicas iter.Seq[*api.GroupStatus]) {
 	before := n.seen
 	n.seen = make(map[id.Group]bool, len(before))
 	for g := range replicas {

@@ -16,7 +16,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -41,9 +41,9 @@ type Catalog interface {
 
 // Host is the part of raftgroup.Host that a Registry uses.
 type Host interface {
-	GroupStatus(id.Structure) (raftgroup.GroupStatus, bool)
+	GroupStatus(id.Structure) (api.GroupStatus, bool)
 	Kept() []id.Group
-	Statuses() iter.Seq[*raftgroup.GroupStatus]
+	Statuses() iter.Seq[*api.GroupStatus]
 }
 
 // Registry is safe for concurrent use. Before Attach, only Label and OfOwnKind may be called.

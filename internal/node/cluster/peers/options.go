@@ -5,16 +5,16 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/internal/placement"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // SameOptions reports whether two sets of options mean the same, however they spell their data centers.
-func SameOptions(a, b raftgroup.Options) bool {
+func SameOptions(a, b api.Options) bool {
 	return reflect.DeepEqual(withDataCenterKeys(a), withDataCenterKeys(b))
 }
 
 // withDataCenterKeys gives options the form in which they are compared. The order of pins has no meaning.
-func withDataCenterKeys(o raftgroup.Options) raftgroup.Options {
+func withDataCenterKeys(o api.Options) api.Options {
 	keysOf := func(names []string) (keys []string) {
 		for _, name := range names {
 			keys = append(keys, placement.DataCenterKey(name))

@@ -6,7 +6,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/placement"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // switchOverTime is how long groups hurry to a primary data center after an operator has named it.
@@ -31,7 +31,7 @@ func (v *View) Preference() Preference {
 func (v *View) SetPreference(p Preference) { v.prefer.Store(&p) }
 
 // Placement returns a structure's placement options with the cluster's preference filled in.
-func (p Preference) Placement(s id.Structure, options raftgroup.Options) placement.Options {
+func (p Preference) Placement(s id.Structure, options api.Options) placement.Options {
 	opt, name := options.Placement(), p.Primary
 	if name == "" && s == catalog.ID {
 		name = p.Favored
@@ -42,15 +42,15 @@ func (p Preference) Placement(s id.Structure, options raftgroup.Options) placeme
 	return opt
 }
 
-func (p Preference) role(dataCenter string) raftgroup.SiteRole {
+func (p Preference) role(dataCenter string) api.SiteRole {
 	switch {
 	case dataCenter == "":
 	case placement.SameDataCenter(dataCenter, p.Primary) && time.Since(p.Moved) < switchOverTime:
-		return raftgroup.SiteNewPrimary
+		return api.SiteNewPrimary
 	case placement.SameDataCenter(dataCenter, p.Primary):
-		return raftgroup.SitePrimary
+		return api.SitePrimary
 	case placement.SameDataCenter(dataCenter, p.Favored):
-		return raftgroup.SiteFavored
+		return api.SiteFavored
 	}
-	return raftgroup.SiteOrdinary
+	return api.SiteOrdinary
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/node/cluster/roster"
 	"github.com/copycat-replication/copycat/internal/placement"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // FirstVoters is how many voters a structure needs from its start to survive the loss of one.
@@ -27,7 +27,7 @@ func MayVote(o gossip.Node) bool { return !o.Left && !o.NonVoting && !o.Drained 
 // Picker picks the first voters of a new structure, behind them the other nodes that may have one, and last the drained ones.
 // If the options allow three expected nodes, it picks none while only one is available: the structure would start
 // with a single voter, and be lost with that node.
-func (v *View) Picker(ctx context.Context, s id.Structure, opt raftgroup.Options) catalog.Picker {
+func (v *View) Picker(ctx context.Context, s id.Structure, opt api.Options) catalog.Picker {
 	return func(without []id.Node) []id.Node {
 		picked := v.candidates(s, opt, without)
 		if len(v.tooOldForList(opt, picked)) > 0 {
@@ -51,7 +51,7 @@ func (v *View) Picker(ctx context.Context, s id.Structure, opt raftgroup.Options
 const listLevel = 4
 
 // tooOldForList returns the nodes that could become first voters and would drop the options' list of data centers.
-func (v *View) tooOldForList(opt raftgroup.Options, picked []id.Node) []id.Node {
+func (v *View) tooOldForList(opt api.Options, picked []id.Node) []id.Node {
 	if len(opt.VoterDataCenters) == 0 {
 		return nil
 	}
@@ -72,7 +72,7 @@ func belowListLevel(picked, deferrable []id.Node, levelOf func(id.Node) (level u
 }
 
 // candidates returns the live nodes that may take a voter of a new structure, each once and the best first.
-func (v *View) candidates(s id.Structure, opt raftgroup.Options, without []id.Node) (picked []id.Node) {
+func (v *View) candidates(s id.Structure, opt api.Options, without []id.Node) (picked []id.Node) {
 	creator := placement.Node{ID: v.Self, DataCenter: v.DataCenter}
 	where := v.Preference().Placement(s, opt)
 	drained := v.live(func(o gossip.Node) bool { return o.Drained && !o.Left })
@@ -86,7 +86,7 @@ func (v *View) candidates(s id.Structure, opt raftgroup.Options, without []id.No
 
 // countExpected counts the expected voters that a creation waits for. It leaves out the former nodes of a machine
 // that now runs another one, or a site of one machine would seem to have three nodes after two new disks.
-func (v *View) countExpected(opt raftgroup.Options) (expected int) {
+func (v *View) countExpected(opt api.Options) (expected int) {
 	nodes := slices.DeleteFunc(v.expectedVoters(opt, v.RosterService.Outlook()), v.isDownInStandby(opt))
 	for _, o := range nodes {
 		if !hasSuccessor(o, nodes) {
@@ -104,7 +104,7 @@ func hasSuccessor(o gossip.Node, nodes []gossip.Node) bool {
 
 // isDownInStandby selects the nodes that are down outside the primary data center. After a promotion they may
 // never return, and a site of one node could not add a shard to its stores if it waited for them.
-func (v *View) isDownInStandby(opt raftgroup.Options) func(gossip.Node) bool {
+func (v *View) isDownInStandby(opt api.Options) func(gossip.Node) bool {
 	primary := v.Preference().Primary
 	hasPrimary := primary != "" && opt.Placement().Allows(primary)
 	return func(o gossip.Node) bool {
@@ -118,7 +118,7 @@ func (v *View) isDownInStandby(opt raftgroup.Options) func(gossip.Node) bool {
 // The catalog's size says whether the cluster has three nodes. If it has fewer, the roster's absent nodes are those
 // that a recovery or a promotion has given up. Then only a caller that asks for three voters waits for nodes
 // that gossip still remembers.
-func (v *View) expectedVoters(opt raftgroup.Options, outlook roster.Outlook) []gossip.Node {
+func (v *View) expectedVoters(opt api.Options, outlook roster.Outlook) []gossip.Node {
 	var nodes []gossip.Node
 	switch {
 	case len(outlook.Voters) >= FirstVoters, outlook.Live >= FirstVoters:
@@ -134,7 +134,7 @@ func (v *View) expectedVoters(opt raftgroup.Options, outlook roster.Outlook) []g
 // DeferrableVoters implements catalog.Deferral. It puts the catalog's voters first, and nodes with a successor last.
 // It leaves out a node whose feature level is unknown, because such a member would keep the structure from raising
 // its level, and so from opening.
-func (v *View) DeferrableVoters(opt raftgroup.Options) []id.Node {
+func (v *View) DeferrableVoters(opt api.Options) []id.Node {
 	outlook := v.RosterService.Outlook()
 	expected := v.expectedVoters(opt, outlook)
 	if len(outlook.Voters) == 0 { // the catalog is on nodes of an earlier release, which do not tell
@@ -207,7 +207,7 @@ func (v *View) live(wanted func(gossip.Node) bool) (live []placement.Node) {
 }
 
 // ExplainPlacement adds to ErrNoNodes why the picker found too few nodes.
-func (v *View) ExplainPlacement(err error, opt raftgroup.Options) error {
+func (v *View) ExplainPlacement(err error, opt api.Options) error {
 	if !errors.Is(err, catalog.ErrNoNodes) {
 		return err
 	}
@@ -215,7 +215,7 @@ func (v *View) ExplainPlacement(err error, opt raftgroup.Options) error {
 		return fmt.Errorf("%w: no voting node is where the options allow; the data centers are %q", err, names)
 	}
 	if old := v.tooOldForList(opt, nil); len(old) > 0 {
-		return fmt.Errorf("%w: %w: upgrade or remove nodes %v, which would drop the list of data centers", err, raftgroup.ErrUpgradeRequired, old)
+		return fmt.Errorf("%w: %w: upgrade or remove nodes %v, which would drop the list of data centers", err, api.ErrUpgradeRequired, old)
 	}
 	known, voters := v.expectedVoters(opt, v.RosterService.Outlook()), opt.WithDefaults().Voters
 	if voters < FirstVoters || len(known) < FirstVoters {
@@ -232,7 +232,7 @@ func (v *View) ExplainPlacement(err error, opt raftgroup.Options) error {
 
 // Respell replaces each data center in a change by the cluster's spelling of it, if that is
 // unambiguous, because the first release compares names exactly. Other names stay: their nodes may join later.
-func (v *View) Respell(change raftgroup.OptionsChange) raftgroup.OptionsChange {
+func (v *View) Respell(change api.OptionsChange) api.OptionsChange {
 	var names []string
 	for _, o := range v.Gossip().Nodes() {
 		if !slices.Contains(names, o.DataCenter) {

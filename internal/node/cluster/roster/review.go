@@ -12,7 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // reviewInterval is how often a node looks for unused nodes. It looks only while a node is down and not yet unused.
@@ -125,11 +125,11 @@ func (s *Service) usageOf(nodes []id.Node) usage {
 
 // NonMembers returns those of the nodes that no replica here lists as a member. It may look at every group.
 func (s *Service) NonMembers(nodes []id.Node) []id.Node {
-	return s.NonMembersOf(nodes, func(raftgroup.Options) bool { return true })
+	return s.NonMembersOf(nodes, func(api.Options) bool { return true })
 }
 
 // NonMembersOf is NonMembers for the groups whose options are selected.
-func (s *Service) NonMembersOf(nodes []id.Node, selected func(raftgroup.Options) bool) []id.Node {
+func (s *Service) NonMembersOf(nodes []id.Node, selected func(api.Options) bool) []id.Node {
 	if len(nodes) == 0 {
 		return nil
 	}

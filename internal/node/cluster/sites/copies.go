@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // parallelCopies bounds the groups that AwaitCopies asks at once. Each takes a few round trips between the sites.
@@ -123,7 +124,7 @@ func (s *Service) awaitAll(ctx context.Context, records []catalog.Record) (isCon
 
 // isUnconfirmable reports whether a leader sees no standby for its group, or runs a release that cannot tell.
 func isUnconfirmable(err error) bool {
-	return errors.Is(err, raftgroup.ErrNoStandby) || errors.Is(err, raftgroup.ErrUpgradeRequired)
+	return errors.Is(err, raftgroup.ErrNoStandby) || errors.Is(err, api.ErrUpgradeRequired)
 }
 
 // isDrainedHere reports whether no live node of this site takes new replicas.
@@ -145,7 +146,7 @@ func (s *Service) awaitRecorded(ctx context.Context, r catalog.Record) error {
 		err := s.awaitCopy(attempt, r.Group(), r.Nodes(), nil)
 		cancel()
 		switch {
-		case err == nil, errors.Is(err, raftgroup.ErrDeleted):
+		case err == nil, errors.Is(err, api.ErrDeleted):
 			return nil
 		case isUnconfirmable(err), ctx.Err() != nil:
 			return err

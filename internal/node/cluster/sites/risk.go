@@ -15,7 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/placement"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -70,7 +70,7 @@ type outlook struct {
 
 // Assess finds the Risk of groups. Those that cannot survive a data center's loss by design are no risk: groups that want one
 // voter or are confined by their options, and those of a cluster with too few data centers.
-func (t Topology) Assess(groups iter.Seq[*raftgroup.GroupStatus]) (risk Risk) {
+func (t Topology) Assess(groups iter.Seq[*api.GroupStatus]) (risk Risk) {
 	up, whole, alive := t.split()
 	if len(sitesOf(whole)) < 2 {
 		return risk
@@ -80,7 +80,7 @@ func (t Topology) Assess(groups iter.Seq[*raftgroup.GroupStatus]) (risk Risk) {
 		avoidable bool
 	}
 	outlooks, verdicts := make(map[string]outlook), make(map[string]verdict)
-	judge := func(g *raftgroup.GroupStatus, opt placement.Options) verdict {
+	judge := func(g *api.GroupStatus, opt placement.Options) verdict {
 		s := g.Group.Structure
 		voters := slices.Collect(maps.Values(g.Voters))
 		if outgoing := slices.Collect(maps.Values(g.Outgoing)); len(outgoing) > 0 && opt.Exposure(outgoing, up) > opt.Exposure(voters, up) {
@@ -132,7 +132,7 @@ func (t Topology) Assess(groups iter.Seq[*raftgroup.GroupStatus]) (risk Risk) {
 }
 
 // appendLayout appends everything that a group's risk depends on. Most groups share their layout with many others.
-func appendLayout(key []byte, g *raftgroup.GroupStatus, opt placement.Options) []byte {
+func appendLayout(key []byte, g *api.GroupStatus, opt placement.Options) []byte {
 	key = strconv.AppendBool(key, g.Group.Structure == catalog.ID)
 	for _, n := range [...]int{opt.Voters, opt.DataCenters, opt.LearnersPerDataCenter, len(g.Voters), len(g.Outgoing)} {
 		key = binary.AppendVarint(key, int64(n))

@@ -14,12 +14,12 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/placement"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestAssess(t *testing.T) {
 	t.Parallel()
-	type options = raftgroup.Options
+	type options = api.Options
 	for name, c := range map[string]struct {
 		layout     string // the data center of each node; upper case: down for long
 		drained    []byte
@@ -57,7 +57,7 @@ func TestAssess(t *testing.T) {
 				topology.Voters = append(topology.Voters, placement.Node{ID: n.ID, DataCenter: n.DataCenter})
 			}
 		}
-		g := &raftgroup.GroupStatus{Group: id.Group{Structure: id.Structure{7}}, Options: c.options.WithDefaults(), Voters: map[id.Replica]id.Node{}}
+		g := &api.GroupStatus{Group: id.Group{Structure: id.Structure{7}}, Options: c.options.WithDefaults(), Voters: map[id.Replica]id.Node{}}
 		named := g.Group.Structure.String()
 		if c.catalog {
 			g.Group.Structure, named = catalog.ID, "the catalog"
@@ -65,7 +65,7 @@ func TestAssess(t *testing.T) {
 		for i, n := range c.voters {
 			g.Voters[id.Replica(i+1)] = id.Node{n, 1}
 		}
-		risk := topology.Assess(slices.Values([]*raftgroup.GroupStatus{g}))
+		risk := topology.Assess(slices.Values([]*api.GroupStatus{g}))
 		if got := fmt.Sprint(slices.Sorted(maps.Keys(risk.Stops)), risk.Avoidable); got != c.want {
 			t.Errorf("%s: %s, want %s", name, got, c.want)
 		}

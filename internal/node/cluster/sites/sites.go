@@ -24,6 +24,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -178,7 +179,7 @@ func (s *Service) exchange(ctx context.Context, peer id.Node, survey bool) messa
 		data, err = s.Transport.Call(ctx, peer, rpc.MethodSites, data)
 	}
 	if err == nil && json.Unmarshal(data, &a) != nil {
-		err = raftgroup.ErrUpgradeRequired
+		err = api.ErrUpgradeRequired
 	}
 	if a.err = err; err == nil {
 		s.learn(a.statement)
@@ -273,7 +274,7 @@ func (s *Service) SetPrimary(ctx context.Context, name string) error {
 
 // Record commits the name of the primary data center, and waits for nothing else.
 func (s *Service) Record(ctx context.Context, name string) error {
-	change := raftgroup.OptionsChange{Options: raftgroup.Options{PreferredDataCenter: name}, Fields: []raftgroup.Option{raftgroup.OptionPreferredDataCenter}}
+	change := api.OptionsChange{Options: api.Options{PreferredDataCenter: name}, Fields: []api.Option{api.OptionPreferredDataCenter}}
 	if _, err := s.Host.Alter(ctx, catalog.ID, s.Peers.Respell(change)); err != nil {
 		return fmt.Errorf("%w: %w", catalog.ErrCatalogUnavailable, err)
 	}
@@ -295,9 +296,9 @@ func (s *Service) checkPrimary(name string) error {
 		return nil
 	}
 	if names := peers.DataCenters(s.Peers.LiveVoters()); len(peers.Spellings(name, names)) == 0 {
-		return fmt.Errorf("%w: no live voting node is in data center %q, or all are drained; the data centers are %q", raftgroup.ErrInvalidOptions, name, names)
+		return fmt.Errorf("%w: no live voting node is in data center %q, or all are drained; the data centers are %q", api.ErrInvalidOptions, name, names)
 	}
-	old := &raftgroup.UpgradeError{Structure: catalog.ID}
+	old := &api.UpgradeError{Structure: catalog.ID}
 	for _, peer := range s.Peers.Live() {
 		if level, _ := s.Peers.FeatureLevel(peer.ID); level < primaryLevel {
 			old.Nodes = append(old.Nodes, peer.ID.String())

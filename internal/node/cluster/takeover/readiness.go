@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -105,7 +106,7 @@ func (r Readiness) isAwaited(ctx context.Context, c census) bool {
 	if _, seen := c.groups[catalog.ID]; !seen && !c.hasFirstRelease {
 		return true // gossip has yet to tell of the other nodes
 	}
-	var options map[id.Structure]raftgroup.Options
+	var options map[id.Structure]api.Options
 	for s, g := range c.groups {
 		voters := votersOf(g)
 		keep, lacking := c.split(voters)
@@ -124,11 +125,11 @@ func (r Readiness) isAwaited(ctx context.Context, c census) bool {
 }
 
 // options returns the structures' options. Without an answer it is empty, and every structure may wait for this node.
-func (r Readiness) options(ctx context.Context) map[id.Structure]raftgroup.Options {
+func (r Readiness) options(ctx context.Context) map[id.Structure]api.Options {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	records, _ := r.Catalog.ListStale(ctx)
-	options := make(map[id.Structure]raftgroup.Options, len(records))
+	options := make(map[id.Structure]api.Options, len(records))
 	for _, record := range records {
 		options[record.Structure] = record.Options
 	}

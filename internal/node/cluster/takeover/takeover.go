@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // relistAfter is how long one list of structures is waited for. Some may be deleted meanwhile.
@@ -49,7 +50,7 @@ func (g Gate) Await(ctx context.Context) (waited bool, _ error) {
 		round, cancel := context.WithTimeout(ctx, relistAfter)
 		last = g.Host.AwaitOthersHealthy(round, groups)
 		cancel()
-		if last == nil || ctx.Err() != nil || errors.Is(last, raftgroup.ErrClosed) {
+		if last == nil || ctx.Err() != nil || errors.Is(last, api.ErrClosed) {
 			return true, last
 		}
 	}
@@ -70,7 +71,7 @@ func (g Gate) find(ctx context.Context) (groups []id.Group, _ error) {
 			!r.Options.Placement().Allows(g.Peers.DataCenter)
 	})
 	// The catalog has no record of its voters, so its leader is asked in any case.
-	if holders := g.Peers.Holders(catalog.ID); !g.holds(catalog.ID) && len(holders) > 0 && g.isNext(catalog.ID, raftgroup.Options{}, holders, 1, live) {
+	if holders := g.Peers.Holders(catalog.ID); !g.holds(catalog.ID) && len(holders) > 0 && g.isNext(catalog.ID, api.Options{}, holders, 1, live) {
 		groups = append(groups, id.Group{Structure: catalog.ID, Incarnation: g.Peers.Incarnations(catalog.ID)[holders[0]]})
 	}
 	if len(records) == 0 {
@@ -116,7 +117,7 @@ func (g Gate) inherits(voters []id.Node) bool {
 
 // isNext reports whether this node is one of the best places for the voters that are lacking beside those on keep.
 // The newest node always counts as that: an operator takes its wait for the sign that the cluster has got over the loss.
-func (g Gate) isNext(s id.Structure, opt raftgroup.Options, keep []id.Node, lacking int, live []placement.Node) bool {
+func (g Gate) isNext(s id.Structure, opt api.Options, keep []id.Node, lacking int, live []placement.Node) bool {
 	if !slices.ContainsFunc(live, func(n placement.Node) bool { return n.ID.Compare(g.Peers.Self) > 0 }) {
 		return true
 	}

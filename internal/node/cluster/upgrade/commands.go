@@ -8,7 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
@@ -49,13 +49,13 @@ func (c census) refusal() error {
 	const remedy = "copycat remove-node removes a node that is permanently gone"
 	switch doubters := c.doubters(); {
 	case len(c.older) > 0:
-		return fmt.Errorf("%w: upgrade nodes %v first; %s", raftgroup.ErrUpgradeRequired, c.older, remedy)
+		return fmt.Errorf("%w: upgrade nodes %v first; %s", api.ErrUpgradeRequired, c.older, remedy)
 	case len(c.unknown) > 0:
-		return fmt.Errorf("%w: start nodes %v, whose version is unknown; %s", raftgroup.ErrUpgradeRequired, c.unknown, remedy)
+		return fmt.Errorf("%w: start nodes %v, whose version is unknown; %s", api.ErrUpgradeRequired, c.unknown, remedy)
 	case c.alone:
-		return fmt.Errorf("%w: this node has not found the other nodes, so their versions are unknown", raftgroup.ErrUpgradeRequired)
+		return fmt.Errorf("%w: this node has not found the other nodes, so their versions are unknown", api.ErrUpgradeRequired)
 	case len(doubters) > 0:
-		return fmt.Errorf("%w: nodes %v know of a node that may be older; copycat upgrade names it there", raftgroup.ErrUpgradeRequired, doubters)
+		return fmt.Errorf("%w: nodes %v know of a node that may be older; copycat upgrade names it there", api.ErrUpgradeRequired, doubters)
 	}
 	return nil
 }

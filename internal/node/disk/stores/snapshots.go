@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
@@ -45,7 +46,7 @@ func (s *Stores) checkSnapshotOwner() error {
 	if names, err := datadir.Contents(s.FS, s.snapshotDir()); err != nil || len(names) == 0 {
 		return err
 	}
-	return fmt.Errorf("%w: %s names node %s; %s", raftgroup.ErrForeignSnapshots, path.Join(s.snapshotDir(), OwnerFile), owner, foreignRemedy)
+	return fmt.Errorf("%w: %s names node %s; %s", api.ErrForeignSnapshots, path.Join(s.snapshotDir(), OwnerFile), owner, foreignRemedy)
 }
 
 // openSnapshots opens the snapshot store, compares it with the log, and marks it as this node's.
@@ -57,9 +58,9 @@ func (s *Stores) openSnapshots(empty bool) (err error) {
 	}
 	self := s.Dir.Identity()
 	switch mismatch := raftgroup.MatchSnapshots(s.Log, s.Snapshots); {
-	case errors.Is(mismatch, raftgroup.ErrForeignSnapshots):
+	case errors.Is(mismatch, api.ErrForeignSnapshots):
 		return fmt.Errorf("%s: %w; %s", s.snapshotDir(), mismatch, foreignRemedy)
-	case errors.Is(mismatch, raftgroup.ErrSnapshotLost):
+	case errors.Is(mismatch, api.ErrSnapshotLost):
 		// Replicas fetch their files from peers. A lone node would only write new ones onto an empty mount point.
 		accept := path.Join(s.Path, AcceptLossFile)
 		if accepted, err := s.FS.Exists(accept); empty && len(self.Peers) == 0 && !accepted {

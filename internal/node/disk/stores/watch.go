@@ -7,7 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/vfs"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -25,7 +25,7 @@ func (s *Stores) anchor() (err error) {
 func (s *Stores) Check() (intact bool) {
 	if err := errors.Join(s.Files.Check(), s.checkSnapshots(), s.checkSnapshotOwner(), s.Log.CheckFiles()); err != nil {
 		// Other errors may pass, and the next write reports those that do not.
-		if (errors.Is(err, vfs.ErrDisplaced) || errors.Is(err, raftgroup.ErrForeignSnapshots)) && !errors.Is(err, wal.ErrFailed) {
+		if (errors.Is(err, vfs.ErrDisplaced) || errors.Is(err, api.ErrForeignSnapshots)) && !errors.Is(err, wal.ErrFailed) {
 			s.Log.Fail(err)
 		}
 		return false
