@@ -3,11 +3,9 @@ package eventlog
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
-	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/eventlogpb"
@@ -63,7 +61,7 @@ func (l *Log[T]) SetRetention(ctx context.Context, r Retention) error {
 
 // updateRetention stores the limits that are not zero in named, and keeps the others.
 //
-// Only format version 2 can do that in one command. It ends rollback, so it is used only where events are
+// Only format version 2 can do that in one command. It raises the feature level, so it is used only where events are
 // at stake. Version 1 writes both limits and may overwrite a concurrent change. The command therefore says
 // what it names, and its proposer restores the rest: see machine.intended.
 func (l *Log[T]) updateRetention(ctx context.Context, named Retention) error {
@@ -77,11 +75,10 @@ func (l *Log[T]) updateRetention(ctx context.Context, named Retention) error {
 		return err
 	}
 	cmd := eventlogpb.Command{Named: &eventlogpb.Retention{MaxAgeNanos: int64(named.MaxAge), MaxBytes: named.MaxBytes}}
-	if partial := named.MaxAge == 0 || named.MaxBytes == 0; partial && !empty && l.handle.Upgraded(base.V2) {
+	if partial := named.MaxAge == 0 || named.MaxBytes == 0; partial && !empty {
 		cmd.Op = eventlogpb.Command_UPDATE_RETENTION
-		if r, err := l.handle.ProposeAs(ctx, base.V2, &cmd); !errors.Is(err, copycat.ErrUpgradeRequired) {
-			return cmp.Or(err, r.err)
-		}
+		r, err := l.handle.ProposeAs(ctx, base.V2, &cmd)
+		return cmp.Or(err, r.err)
 	}
 	cmd.Op = eventlogpb.Command_SET_RETENTION
 	for {

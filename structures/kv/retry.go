@@ -48,10 +48,8 @@ func (r *retrier) prepare(ctx context.Context, last *kvpb.Command, conflict bool
 		*r = retrier{store: r.store, began: time.Now(), backoff: r.backoff}
 	}
 	starving := r.ticket != 0 || r.conflicts >= starvingConflicts && time.Since(r.began) >= starvingTime
-	if starving && r.store.handle.Upgraded(base.V2) {
-		if err := r.reserve(ctx, last, took); !errors.Is(err, copycat.ErrUpgradeRequired) {
-			return err
-		}
+	if starving {
+		return r.reserve(ctx, last, took)
 	}
 	r.backoff = min(max(2*r.backoff, firstBackoff), maxBackoff)
 	if !base.Pause(ctx, rand.N(r.backoff)) {

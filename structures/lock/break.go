@@ -43,8 +43,7 @@ func (s *Set) Claims(ctx context.Context, level ...copycat.ReadLevel) ([]Claim, 
 }
 
 // Break ends the hold with a token, whoever owns it. The holder gets ErrBroken when its node applies that,
-// which may be after the next hold has begun: only the fencing token keeps the two apart. While a node is
-// below feature level 2, the error is copycat.ErrUpgradeRequired.
+// which may be after the next hold has begun: only the fencing token keeps the two apart.
 func (l *Lock) Break(ctx context.Context, token uint64) error {
 	return l.handle.list.Wrap("break", l.handle.list.Break(ctx, token))
 }

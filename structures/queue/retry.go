@@ -7,9 +7,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
-	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/queuepb"
 )
 
@@ -120,11 +118,10 @@ func (q *Queue[T]) setRetry(ctx context.Context, named Retry) error {
 	return err
 }
 
-// prepareBackoff stores the default settings once an item's next failure needs them. That takes format
-// version 2, so a queue without such items stays open to older builds. It precedes the delivery because
-// the item may crash its consumer.
+// prepareBackoff stores the default settings once an item's next failure needs them. It precedes
+// the delivery because the item may crash its consumer.
 func (q *Queue[T]) prepareBackoff(ctx context.Context, it item) {
-	if it.attempts >= uint64(defaultRetry.BackoffAfter) && q.handle.Upgraded(base.V2) {
+	if it.attempts >= uint64(defaultRetry.BackoffAfter) {
 		ctx, cancel := context.WithTimeout(ctx, upgradePatience)
 		defer cancel()
 		_ = q.setRetry(ctx, Retry{}) // the next delivery tries again

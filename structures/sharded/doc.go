@@ -18,10 +18,7 @@
 // reached. So the router binds each write to the serving replica's session, and keeps a failed one as a doubt.
 // Before its next write or linearizable read of that key, it has any replica close that session in the shard's
 // log. If the server is known to have withdrawn the write, a read barrier there is enough.
-//
-// A server below feature level 2 ignores the binding and cannot close a session, so the router keeps no doubt
-// about a write to it, and drops a doubt that it is asked to settle. Idempotency tokens are no substitute:
-// their receipts would evict those of the callers' keys.
+// Idempotency tokens are no substitute: their receipts would evict those of the callers' keys.
 //
 // # Adding a shard
 //

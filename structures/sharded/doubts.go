@@ -46,7 +46,7 @@ func (l *ledger) bind(req *pb.Request, node string) *pb.Request {
 	return &bound
 }
 
-// learn records the session in a server's answer to a write. Zero means that the server binds no writes.
+// learn records the session in a server's answer to a write.
 func (l *ledger) learn(node string, session uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -56,8 +56,8 @@ func (l *ledger) learn(node string, session uint64) {
 	l.sessions[node] = session
 }
 
-// newDoubt describes a bound write with an unknown outcome. It returns nil if there is no session to close:
-// the server then either refuses the write or binds none.
+// newDoubt describes a bound write with an unknown outcome. It returns nil if the write names no session,
+// because the server refuses such a write.
 func newDoubt(bound *pb.Request, resp *pb.Response) *doubt {
 	if bound.Session == unknownSession {
 		return nil
@@ -104,15 +104,14 @@ func (l *ledger) remove(settled map[*doubt]bool) {
 	l.pending.Store(len(l.doubts) > 0)
 }
 
-// settle returns when each failed write to a point of a shard has committed or never will. It drops a doubt
-// if an owner below feature level 2 refuses the fence, because no other kind of owner may be left.
+// settle returns when each failed write to a point of a shard has committed or never will.
 func (rt *router) settle(ctx context.Context, index uint32, point uint64) error {
 	l := &rt.ledgers[index]
 	for doubts := l.concerning(point); len(doubts) > 0; {
 		d := doubts[0]
 		covered := l.coveredBy(d)
 		fence := &pb.Request{Type: pb.Request_FENCE, Shard: index, Session: d.session, Arrived: d.arrived}
-		if resp, err := rt.follow(ctx, &attempts{req: fence}, d.point); resp == nil {
+		if _, err := rt.follow(ctx, &attempts{req: fence}, d.point); err != nil {
 			return err
 		}
 		l.remove(covered)

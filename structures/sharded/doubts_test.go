@@ -16,7 +16,7 @@ import (
 // detour stands between one router and the servers, and can hold back a write.
 type detour struct {
 	mu     sync.Mutex
-	old    bool               // the servers know no sessions
+	refuse bool               // the servers refuse fences
 	tokens int                // counts the writes that had an idempotency token
 	giveUp context.CancelFunc // of the write to hold back
 	held   func()             // delivers that write
@@ -32,11 +32,8 @@ func (d *detour) handler(c *cluster, server *host) copycat.CallHandler {
 		if w := req.Command.GetWrite(); w != nil && w.Token != 0 {
 			d.tokens++
 		}
-		if d.old {
-			req.Session = 0
-			if req.Type == pb.Request_FENCE {
-				req.Type = pb.Request_UNKNOWN
-			}
+		if d.refuse && req.Type == pb.Request_FENCE {
+			req.Type = pb.Request_UNKNOWN
 		}
 		giveUp := d.giveUp
 		if giveUp != nil {
@@ -117,12 +114,9 @@ func TestAbandonedWriteNeverLandsAfterALaterCall(t *testing.T) {
 }
 
 // A token would take the place of a caller's idempotency key among the shard's receipts.
-func TestPlainWritesToOldServersHaveNoToken(t *testing.T) {
+func TestPlainWritesHaveNoToken(t *testing.T) {
 	simulate(t, 4, 4, func(t *testing.T, c *cluster) {
 		node, d := startDetour(t, c)
-		d.mu.Lock()
-		d.old = true
-		d.mu.Unlock()
 		for i := range 5 {
 			c.put(node, testKey(i), "v")
 		}
@@ -132,23 +126,18 @@ func TestPlainWritesToOldServersHaveNoToken(t *testing.T) {
 	}, WithShards(1))
 }
 
-func TestKeyStaysAvailableWhenOnlyOldOwnersRemain(t *testing.T) {
+func TestRefusedFenceKeepsTheDoubt(t *testing.T) {
 	simulate(t, 4, 4, func(t *testing.T, c *cluster) {
 		node, d := startDetour(t, c)
 		s := c.stores[node]
 		c.warmUp(node, "k")
 		d.abandon(c, s, "k")
-		modelrig.Equal(t, s.router.ledgers[0].pending.Load(), true)
 		d.mu.Lock()
-		d.old = true
+		d.refuse = true
 		d.mu.Unlock()
-
-		var cancel context.CancelFunc
-		c.ctx, cancel = context.WithTimeout(c.ctx, 20*time.Second)
-		defer cancel()
-		modelrig.Equal(t, c.get(node, "k").Value, "kept")
-		c.put(node, "k", "next")
-		modelrig.Equal(t, c.list(node, "k")[0].Value, "next")
+		if _, err := s.Put(c.ctx, "k", "next"); err == nil || !s.router.ledgers[0].pending.Load() {
+			t.Errorf("the next write returns %v, and leaves the doubts %v", err, s.router.ledgers[0].doubts)
+		}
 	}, WithShards(1))
 }
 

@@ -70,7 +70,7 @@ func (m *member) editKey(ctx context.Context, next *pb.Map) (err error) {
 	}
 	var key crypt.Key
 	if next.Initial == 0 {
-		if err = m.handle.Require(ctx, base.V2); err == nil { // older servers would drop the key
+		if err = m.handle.Require(ctx, base.V2); err == nil { // format version 1 has no key
 			key, err = crypt.NewKey(m.ring, random)
 		}
 	} else if key, err = keyOf(next); err == nil && key.ID < m.ring.Primary() {

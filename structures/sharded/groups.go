@@ -42,7 +42,7 @@ func (m *member) createShards(ctx context.Context, cc copycat.CopyCat, placement
 	return m.refuseLeftovers(ctx, n)
 }
 
-// awaitName gives this server time to record the name of a store that only older servers have opened.
+// awaitName gives this server time to record the name of a store whose map was stored at feature level 1, without one.
 func (m *member) awaitName(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, mapPatience)
 	defer cancel()

@@ -30,7 +30,7 @@ func (h *host) historyOf(ctx context.Context, index uint32, rt *router) (*kvpb.R
 	if exists := local && !status.Deleted; err != nil && !exists {
 		return nil, fmt.Errorf("read the limits of the history: %w", err)
 	}
-	return cmp.Or(resp.GetHistory(), h.member.history), nil // older servers do not report the limits
+	return cmp.Or(resp.GetHistory(), h.member.history), nil // there is no answer if shard 0 is down
 }
 
 // awaitHistory waits until every shard of a new store has its base, if the limits are not the default. A server

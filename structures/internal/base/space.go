@@ -114,9 +114,7 @@ func (h *handle) trimHistory(ctx context.Context) {
 				}
 			})
 			if command != nil {
-				if h.Upgraded(V2) {
-					_, _ = h.propose(ctx, 0, V2, Limit{}, command) // the surplus stays if it fails
-				}
+				_, _ = h.propose(ctx, 0, V2, Limit{}, command) // the surplus stays if it fails
 				due = time.After(trimAfter)
 			}
 		}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
-	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/claimspb"
 	"github.com/copycat-replication/copycat/structures/internal/lease"
 )
@@ -53,8 +52,6 @@ func (l *List) Break(ctx context.Context, token uint64) error {
 		return err
 	case id == lease.ID{}:
 		return ErrNotHeld
-	case !l.handle.Upgraded(base.V2):
-		return fmt.Errorf("%w: a holder below feature level 2 would not notice", copycat.ErrUpgradeRequired)
 	}
 	if _, err = l.propose(ctx, id, claimspb.Command{Op: claimspb.Command_REMOVE}); errors.Is(err, structures.ErrSessionLost) {
 		return ErrNotHeld
