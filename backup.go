@@ -69,7 +69,7 @@ type BackupStructure struct {
 // whole, also while it adds shards. A structure that ReplaceStructure replaces meanwhile is included, in either state.
 //
 // If a structure cannot be copied, the error is ErrBackupIncomplete together with the cause, such as
-// ErrNoQuorum or ErrUpgradeRequired. After any error, Restore refuses what was written.
+// ErrNoQuorum. After any error, Restore refuses what was written.
 //
 // Success sets the metric copycat_backup_last_success_timestamp_seconds, unless opt has Structures or AllowIncomplete.
 func Backup(ctx context.Context, cc CopyCat, w io.Writer, opt BackupOptions) (BackupInfo, error) {

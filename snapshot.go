@@ -29,9 +29,8 @@ var (
 // An incomplete copy never produces it, and neither does a subscriber that has shown no state (see [AllowEmpty]).
 // A failed call leaves no request that a later subscriber could serve.
 //
-// The errors are ErrNoSnapshot, ErrReplicaAway, ErrUnknownStructure, ErrDeleted, ErrRebuilt, an *UpgradeError if
-// all subscribers or all replicas run release 0.11 or older, and errors.ErrUnsupported if cc is a wrapper or a mock.
-// It is safe to repeat the call after any of them.
+// The errors are ErrNoSnapshot, ErrReplicaAway, ErrUnknownStructure, ErrDeleted, ErrRebuilt, and errors.ErrUnsupported if
+// cc is a wrapper or a mock. It is safe to repeat the call after any of them.
 func TakeSnapshot(ctx context.Context, cc CopyCat, id *ID) error {
 	n, err := node.Of(cc)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 // Wiped nodes cannot tell from their peers' answers that their cluster lives on in members which they do not list.
 // So members call the nodes that they miss, and founders listen for such calls first.
 
-// call is what a member says when it contacts a node that it misses. Released builds send the zero value.
+// call is what a member says when it contacts a node that it misses.
 type call struct {
 	from    string // the member's gossip address
 	listed  bool   // the node is one of the member's configured peers

@@ -14,7 +14,7 @@ type charter struct {
 	voters  [3]id.Node // in ascending order; only the first is set if fewer than three nodes are expected
 }
 
-// charterPrefix keeps released builds from reading a stored charter as a promise.
+// charterPrefix tells a stored charter from a stored promise to one founder.
 const charterPrefix = "charter "
 
 func (c charter) members() []id.Node { return slices.DeleteFunc(c.voters[:], id.Node.IsZero) }
@@ -49,7 +49,7 @@ func parseCharter(text string) (c charter) {
 }
 
 // Charter returns the cluster that this node has agreed to found, and the first voters of its catalog. They are
-// zero if it has agreed to none, or if a released build takes part: the founder is then the only first voter.
+// zero if it has agreed to none.
 func (g *Gossip) Charter() (id.Cluster, []id.Node) {
 	c := g.promise().charter
 	return c.cluster, c.members()

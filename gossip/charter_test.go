@@ -48,20 +48,9 @@ func TestCharters(t *testing.T) {
 		if next.charter != tc.next || !strings.Contains(waiting, tc.waiting) || (waiting == "") != (tc.waiting == "") || err != nil {
 			t.Errorf("%s: %v, waiting for %q, error %v", name, next, waiting, err)
 		}
-		if stored := parsePromise(next.String()); stored != next {
+		if stored := parsePromise(next.charter.String()); stored != next {
 			t.Errorf("%s: %v is stored as %v", name, next, stored)
 		}
-	}
-}
-
-func TestReleasedVoterGetsAPromise(t *testing.T) {
-	t.Parallel()
-	ready := stance{expect: 3, phase: phaseReady}
-	b := ballot{self: testNode(2), stance: ready, answers: map[string]peer{
-		"a": {node: testNode(1), stance: stance{expect: 3}}, "c": {node: testNode(3), stance: ready},
-	}}
-	if next, _, err := b.decide(); next != (promise{founder: testNode(1), address: "a"}) || err != nil {
-		t.Errorf("promise %v, error %v", next, err)
 	}
 }
 

@@ -131,9 +131,6 @@ func encodeHello(h hello) []byte {
 		Instance: h.instance, FoundsAlone: h.alone, NonVoting: h.nonVoting, Expect: uint32(h.expect),
 		Phase: uint32(h.phase), Charter: h.charter.String(), CallsFrom: h.from, Listed: h.listed, Missing: uint32(h.missing),
 	}
-	if !h.founder.IsZero() {
-		m.Founder = h.founder[:]
-	}
 	return encode(m, formatVersion, kindHello)
 }
 
@@ -148,11 +145,6 @@ func decodeHello(b []byte) (hello, error) {
 	}
 	s := stance{alone: m.FoundsAlone, nonVoting: m.NonVoting, expect: int(m.Expect), phase: phase(m.Phase), charter: parseCharter(m.Charter)}
 	s.call = call{from: m.CallsFrom, listed: m.Listed, missing: int(m.Missing)}
-	if len(m.Founder) > 0 {
-		if s.founder, err = id.NodeFromBytes(m.Founder); err != nil {
-			return hello{}, fmt.Errorf("%w: hello: %w", ErrMalformed, err)
-		}
-	}
 	vector, err := versionsFromWire(m.Vector)
 	return hello{from, m.Incarnation, vector, m.Instance, s}, err
 }

@@ -51,7 +51,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 				t.Fatalf("%s: %+v, %v, want %+v", name, value, err, want)
 			}
 		}
-		h := hello{from, rapid.Uint64().Draw(t, "incarnation"), vector, rapid.Uint64().Draw(t, "instance"), stance{true, true, rapid.IntRange(0, 1000).Draw(t, "expect"), from.node, phaseReady, charter{testCluster(1), [3]id.Node{testNode(1)}}, call{"10.0.0.1:1", true, 3}}}
+		h := hello{from, rapid.Uint64().Draw(t, "incarnation"), vector, rapid.Uint64().Draw(t, "instance"), stance{true, true, rapid.IntRange(0, 1000).Draw(t, "expect"), phaseReady, charter{testCluster(1), [3]id.Node{testNode(1)}}, call{"10.0.0.1:1", true, 3}}}
 		check("hello", kindHello, encodeHello(h), func(b []byte) (any, error) { return decodeHello(b) }, h)
 		check("want", kindWant, encodeWant(from, vector), func(b []byte) (any, error) {
 			s, v, err := decodeWant(b)

@@ -35,8 +35,6 @@ type contacts struct {
 	unanswered chan struct{}     // capacity 1: a round of contacts has joined nobody
 	salt       maphash.Seed
 	alive      atomic.Int64 // live members, self not counted
-	// contested is set from heldAt until that address has been examined. It changes under mu.
-	contested atomic.Bool
 
 	// joining, of capacity 1, is full while a contact joins: one at a time, so
 	// that two clusters that answer at the same moment are not mixed. It is no
@@ -96,17 +94,15 @@ func (c *contacts) heldAt(address *net.TCPAddr) {
 	default:
 	}
 	c.former <- address
-	c.contested.Store(true)
 }
 
-// examined notes that an address from heldAt was examined, and whether it is to be again.
-func (c *contacts) examined(address *net.TCPAddr, again bool) {
+// examineAgain queues an address from heldAt once more, unless a later one waits.
+func (c *contacts) examineAgain(address *net.TCPAddr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if again && len(c.former) == 0 {
+	if len(c.former) == 0 {
 		c.former <- address
 	}
-	c.contested.Store(len(c.former) > 0)
 }
 
 // movedTo notes the address of another node that memberlist still holds to be elsewhere.

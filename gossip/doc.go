@@ -79,11 +79,6 @@
 // catalog. Each voter stores it durably, and the cluster is founded once all of them hold it. If the founder is
 // replaced meanwhile, the others finish its charter, so it does not matter whether it had founded the cluster.
 //
-// Released builds know no charters. With one among the voters, each promises itself, durably, to the one with the
-// lowest ID, which founds the cluster alone when it sees all promises. A promise holds even if a name stops resolving
-// to the founder, which may have used it. It is void once the founder has chosen another one, or its address answers
-// with another ID.
-//
 // # The directory
 //
 // Every node owns the list of its own replicas and numbers its changes 1, 2, 3, …

@@ -115,10 +115,6 @@ func (g *Gossip) CheckUnique(ctx context.Context) error {
 	}
 }
 
-// Contested reports whether another process may hold this node's ID in the cluster: members
-// locate the node elsewhere, and that address answers or has not been examined yet.
-func (g *Gossip) Contested() bool { return g.contacts.contested.Load() || g.conflicts.has(Withdrawn) }
-
 // examine finds out who is at an address where members locate this node. duplicate also
 // covers a process that only they can reach.
 func (g *Gossip) examine(address string) (there peer, duplicate bool) {

@@ -64,7 +64,7 @@ func TestCheckUnique(t *testing.T) {
 					t.Fatal(err)
 				}
 				w.until(time.Second, "the original reports the copy", func() bool { return reports(w.nodes[1], DuplicateSeen) })
-				if !w.locates(1, 1) || !w.agree(everyone) || w.nodes[1].Contested() {
+				if !w.locates(1, 1) || !w.agree(everyone) || reports(w.nodes[1], Displaced) || reports(w.nodes[1], Withdrawn) {
 					t.Error("the check has disturbed the cluster")
 				}
 				closeNow(t, copied)
@@ -153,7 +153,7 @@ func TestOriginalReturnsAfterItsCopy(t *testing.T) {
 				}
 				w.until(time.Minute, "both report", func() bool { return reports(w.nodes[1], Displaced) && reports(copied, DuplicateSeen) })
 				time.Sleep(2 * time.Minute)
-				if n, _ := w.nodes[0].Node(testNode(1)); n.Address != wireAddress(31) || !w.nodes[1].Contested() || reports(copied, Withdrawn) {
+				if n, _ := w.nodes[0].Node(testNode(1)); n.Address != wireAddress(31) || !reports(w.nodes[1], Displaced) || reports(copied, Withdrawn) {
 					t.Fatalf("the admitted process did not stay: %+v, %v", n, copied.Conflicts())
 				}
 				closeNow(t, copied)

@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -28,11 +27,10 @@ type Founding struct {
 	Waiting func(awaited string)
 }
 
-// stance is what a node tells others about founding. Builds before BootstrapExpect send the zero value.
+// stance is what a node tells others about founding.
 type stance struct {
 	alone, nonVoting bool
 	expect           int
-	founder          id.Node // whom it has promised itself to
 	phase            phase
 	charter          charter // that it holds
 	call                     // only of a member
@@ -42,19 +40,17 @@ type stance struct {
 type phase uint32
 
 const (
-	phaseReleased  phase = iota // a build that neither listens nor knows charters
-	phaseListening              // see objection
+	phaseListening phase = iota + 1 // see objection
 	phaseReady
 )
 
-// promise is what a node has durably agreed to: a charter, or one founder if a released build takes part.
+// promise is what a node has durably agreed to: a charter. A node.json of an earlier release may instead name one
+// founder, which could found the cluster alone once it had seen that promise.
 type promise struct {
 	founder id.Node
 	address string // where the founder answered
 	charter charter
 }
-
-func (p promise) String() string { return cmp.Or(p.charter.String(), p.founder.String()+"@"+p.address) }
 
 // parsePromise returns the zero promise for a text that is none.
 func parsePromise(text string) promise {
@@ -68,7 +64,7 @@ func (g *Gossip) stance() stance {
 		return stance{}
 	}
 	f, p := g.config.Founding, g.promise()
-	s := stance{alone: f.Alone, nonVoting: g.config.NonVoting, expect: f.Expect, founder: p.founder, phase: phaseReady, charter: p.charter}
+	s := stance{alone: f.Alone, nonVoting: g.config.NonVoting, expect: f.Expect, phase: phaseReady, charter: p.charter}
 	if g.holds(g.objection.Load()) {
 		s.phase = phaseListening
 	}
@@ -124,7 +120,7 @@ func (g *Gossip) AwaitFounding(ctx context.Context) (found bool, err error) {
 		case err != nil:
 			return false, err
 		case next != b.promise:
-			if err := g.config.Founding.Store(next.String()); err != nil {
+			if err := g.config.Founding.Store(next.charter.String()); err != nil {
 				return false, err
 			}
 			g.promised.Store(&next)
@@ -197,13 +193,12 @@ func (b *ballot) decide() (next promise, waiting string, _ error) {
 	case b.phase == phaseListening:
 		return b.promise, listening, nil
 	}
-	listeners := b.pending(voters, " to rule out an earlier cluster", func(s stance) bool { return s.phase == phaseListening })
-	released := b.pending(voters, " to be upgraded", func(s stance) bool { return s.phase == phaseReleased })
-	switch {
-	case listeners != "":
+	if listeners := b.pending(voters, " to rule out an earlier cluster", func(s stance) bool { return s.phase != phaseReady }); listeners != "" {
 		return b.promise, listeners, nil
-	case released != "" || b.isBound():
-		return b.elect(voters)
+	}
+	if b.isBound() {
+		return b.promise, fmt.Sprintf("node %s at %s, which may have founded it: if it is permanently gone, empty this node's data directory",
+			b.promise.founder, b.promise.address), nil
 	}
 	return b.sign(voters)
 }
@@ -227,22 +222,7 @@ func (b *ballot) pending(voters map[id.Node]string, what string, waits func(stan
 	return strings.Join(names, "; ")
 }
 
-// elect makes the voter with the lowest ID the founder. It is the protocol of released builds.
-func (b *ballot) elect(voters map[id.Node]string) (next promise, waiting string, _ error) {
-	founder := slices.MinFunc(slices.Collect(maps.Keys(voters)), id.Node.Compare)
-	switch {
-	case founder != b.promise.founder && b.isBound():
-		return b.promise, fmt.Sprintf("node %s at %s, which may have founded it: if it is permanently gone, empty this node's data directory",
-			b.promise.founder, b.promise.address), nil
-	case founder != b.promise.founder:
-		return promise{founder: founder, address: voters[founder]}, "", nil
-	case founder != b.self:
-		return b.promise, voters[founder] + " to found it", nil
-	}
-	return b.promise, b.pending(voters, " to agree", func(s stance) bool { return s.founder != b.self }), nil
-}
-
-// isBound reports whether the promised founder may have used the promise, or still may.
+// isBound reports whether the promised founder may have used the promise. One that answers without a cluster has not.
 func (b *ballot) isBound() bool {
 	founder := b.promise.founder
 	if founder.IsZero() || founder == b.self {
@@ -250,7 +230,7 @@ func (b *ballot) isBound() bool {
 	}
 	for _, p := range b.answers {
 		if p.node == founder {
-			return p.founder == founder // otherwise it has chosen another one itself
+			return false
 		}
 	}
 	_, replaced := b.answers[b.promise.address]

@@ -6,19 +6,16 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
 func TestBallot(t *testing.T) {
 	t.Parallel()
 	a, b, c, d := testNode(1), testNode(2), testNode(3), testNode(4)
-	fresh := func(n, founder int) peer {
-		p := peer{node: testNode(n), stance: stance{expect: 3}}
-		if founder > 0 {
-			p.founder = testNode(founder)
-		}
-		return p
-	}
-	upgraded := func(p peer) peer { p.phase = phaseReady; return p }
+	fresh := func(n int) peer { return peer{node: testNode(n), stance: stance{expect: 3, phase: phaseReady}} }
+	toA := parsePromise(a.String() + "@a") // as earlier releases have stored it
+	proposed := promise{charter: charter{cluster: testCluster(9), voters: [3]id.Node{b, c, d}}}
 	type answers = map[string]peer
 	for name, tc := range map[string]struct {
 		ballot
@@ -26,58 +23,43 @@ func TestBallot(t *testing.T) {
 		waiting string
 		err     error
 	}{
-		"the lowest ID gets the promise": {
-			ballot: ballot{self: b, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0), "c": fresh(3, 0)}}, next: promise{founder: a, address: "a"}},
 		"the list names only the others": {
-			ballot: ballot{self: b, answers: answers{"a": fresh(1, 0), "c": fresh(3, 0)}}, next: promise{founder: a, address: "a"}},
-		"the founder needs every promise": {
-			ballot: ballot{self: a, promise: promise{founder: a, address: "a"}, answers: answers{"a": fresh(1, 1), "b": fresh(2, 1), "c": fresh(3, 0)}},
-			next:   promise{founder: a, address: "a"}, waiting: "c to agree"},
-		"the founder has every promise": {
-			ballot: ballot{self: a, promise: promise{founder: a, address: "a"}, answers: answers{"a": fresh(1, 1), "b": fresh(2, 1), "c": fresh(3, 1)}}, next: promise{founder: a, address: "a"}},
+			ballot: ballot{self: b, answers: answers{"c": fresh(3), "d": fresh(4)}}, next: proposed, waiting: "c to agree"},
 		"a silent peer may be a member": {
-			ballot: ballot{self: a, silent: []string{"d"}, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0), "c": fresh(3, 0)}}, waiting: "d"},
+			ballot: ballot{self: a, silent: []string{"d"}, answers: answers{"a": fresh(1), "b": fresh(2), "c": fresh(3)}}, waiting: "d"},
 		"one node under two names counts once": {
-			ballot: ballot{self: a, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0), "c": fresh(2, 0)}}, waiting: "1 more"},
+			ballot: ballot{self: a, answers: answers{"a": fresh(1), "b": fresh(2), "c": fresh(2)}}, waiting: "1 more"},
 		"a non-voting node does not count": {
-			ballot: ballot{self: a, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0), "c": {node: c, stance: stance{nonVoting: true}}}}, waiting: "1 more"},
-		"a released node expects nothing": {
-			ballot: ballot{self: a, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0), "c": {node: c}}}, waiting: "c, which expects 0"},
+			ballot: ballot{self: a, answers: answers{"a": fresh(1), "b": fresh(2), "c": {node: c, stance: stance{nonVoting: true}}}}, waiting: "1 more"},
+		"a node that expects nothing": {
+			ballot: ballot{self: a, answers: answers{"a": fresh(1), "b": fresh(2), "c": {node: c}}}, waiting: "c, which expects 0"},
 		"an unlisted voter waits": {
-			ballot: ballot{self: a, answers: answers{"b": fresh(2, 0), "c": fresh(3, 0), "d": fresh(4, 0)}}, waiting: "the voting nodes"},
+			ballot: ballot{self: a, answers: answers{"b": fresh(2), "c": fresh(3), "d": fresh(4)}}, waiting: "the voting nodes"},
 		"too many voters": {
-			ballot: ballot{self: a, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0), "c": fresh(3, 0), "d": fresh(4, 0)}}, err: ErrConfig},
-		"a founder that has left the list still binds": {
-			ballot: ballot{self: b, promise: promise{founder: a, address: "a"}, answers: answers{"b": fresh(2, 1), "c": fresh(3, 1), "d": fresh(4, 0)}},
-			next:   promise{founder: a, address: "a"}, waiting: "may have founded"},
+			ballot: ballot{self: a, answers: answers{"a": fresh(1), "b": fresh(2), "c": fresh(3), "d": fresh(4)}}, err: ErrConfig},
+		"a promised founder that has left the list still binds": {
+			ballot: ballot{self: b, promise: toA, answers: answers{"c": fresh(3), "d": fresh(4)}}, next: toA, waiting: "may have founded"},
 		"a wiped founder does not": {
-			ballot: ballot{self: c, promise: promise{founder: a, address: "a"}, answers: answers{"a": fresh(4, 0), "b": fresh(2, 1), "c": fresh(3, 1)}}, next: promise{founder: b, address: "b"}},
-		"nor does one that has chosen another": {
-			ballot: ballot{self: d, promise: promise{founder: b, address: "b"}, answers: answers{"a": fresh(1, 0), "b": fresh(2, 1), "d": fresh(4, 2)}}, next: promise{founder: a, address: "a"}},
+			ballot: ballot{self: b, promise: toA, answers: answers{"a": fresh(4), "c": fresh(3)}}, next: proposed, waiting: "a to agree"},
+		"nor does one that answers without a cluster": {
+			ballot: ballot{self: b, promise: toA, answers: answers{"moved": fresh(1), "c": fresh(3)}}, next: toA, waiting: "moved to found it"},
 		"a listed voter counts once": {
-			ballot: ballot{self: b, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0)}}, waiting: "1 more"},
+			ballot: ballot{self: b, answers: answers{"a": fresh(1), "b": fresh(2)}}, waiting: "1 more"},
 		"this node does not vote": {
-			ballot: ballot{self: d, stance: stance{nonVoting: true}, answers: answers{"a": fresh(1, 0), "b": fresh(2, 0)}}, waiting: "1 more"},
-		"a promise outlasts the upgrade of all": {
-			ballot: ballot{self: c, promise: promise{founder: b, address: "b"}, answers: answers{"a": upgraded(fresh(1, 0)), "b": upgraded(fresh(2, 2))}},
-			next:   promise{founder: b, address: "b"}, waiting: "may have founded"},
-		"the promised founder is awaited": {
-			ballot: ballot{self: b, promise: promise{founder: a, address: "a"}, answers: answers{"a": fresh(1, 1), "c": fresh(3, 1)}},
-			next:   promise{founder: a, address: "a"}, waiting: "a to found it"},
+			ballot: ballot{self: d, stance: stance{nonVoting: true}, answers: answers{"a": fresh(1), "b": fresh(2)}}, waiting: "1 more"},
 		"a promise to itself does not bind": {
-			ballot: ballot{self: b, promise: promise{founder: b}, answers: answers{"a": fresh(1, 0), "c": fresh(3, 0)}}, next: promise{founder: a, address: "a"}},
+			ballot: ballot{self: b, promise: promise{founder: b}, answers: answers{"c": fresh(3), "d": fresh(4)}}, next: proposed, waiting: "c to agree"},
+		"a peer that knows no charters is never ready": {
+			ballot: ballot{self: a, answers: answers{"b": fresh(2), "c": {node: c, stance: stance{expect: 3}}}}, waiting: "c to rule out"},
 		"a peer still listens": {
-			ballot: ballot{self: a, answers: answers{"b": fresh(2, 0), "c": {node: c, stance: stance{expect: 3, phase: phaseListening}}}}, waiting: "c to rule out"},
+			ballot: ballot{self: a, answers: answers{"b": fresh(2), "c": {node: c, stance: stance{expect: 3, phase: phaseListening}}}}, waiting: "c to rule out"},
 		"this node still listens": {
-			ballot: ballot{self: a, stance: stance{phase: phaseListening}, answers: answers{"b": fresh(2, 0), "c": fresh(3, 0)}}, waiting: listening},
+			ballot: ballot{self: a, stance: stance{phase: phaseListening}, answers: answers{"b": fresh(2), "c": fresh(3)}}, waiting: listening},
 	} {
-		tc.expect = 3
+		tc.expect, tc.fresh = 3, testCluster(9)
 		next, waiting, err := tc.decide()
 		if next != tc.next || !strings.Contains(waiting, tc.waiting) || (waiting == "") != (tc.waiting == "") || !errors.Is(err, tc.err) {
 			t.Errorf("%s: promise %v, waiting for %q, error %v", name, next, waiting, err)
-		}
-		if stored := parsePromise(next.String()); stored != next {
-			t.Errorf("%s: %v is stored as %v", name, next, stored)
 		}
 	}
 }

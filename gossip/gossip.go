@@ -373,7 +373,7 @@ func (g *Gossip) SetLeaving(leaving bool) {
 }
 
 // SetDrained has a voting node say that it should neither lead nor vote for now (Node.Drained), or take that
-// back. Older nodes see it as NonVoting. It waits like SetLeaving.
+// back. It waits like SetLeaving.
 func (g *Gossip) SetDrained(drained bool) {
 	g.restate(time.Second, func(i *identity) { i.drained = drained && !i.nonVoting })
 }

@@ -115,13 +115,13 @@ func (g *Gossip) leaveFormer() {
 			wait := g.timing.pause
 			if displaced {
 				g.conflicts.note(Displaced, former.String(), g.duplicateAt(former.String()))
+				g.contacts.examineAgain(former)
 			} else {
 				g.conflicts.resolve(Displaced, "")
 				if duplicate {
 					wait = g.timing.rejoin // rumors of the other process last as long as it runs
 				}
 			}
-			g.contacts.examined(former, displaced)
 			_ = g.pause(g.ctx, wait)
 		}
 	}

@@ -94,7 +94,7 @@ func listenOnce(network Network, address string, port int, advertise netip.Addr,
 	if err != nil {
 		return nil, bindError("TCP", address, port, err)
 	}
-	vnet.AcceptSmallSegments(tcp, true) // gossip sends little, and must pass an MTU black hole
+	vnet.AcceptSmallSegments(tcp) // gossip sends little, and must pass an MTU black hole
 	port = tcp.Addr().(*net.TCPAddr).Port
 	udp, err := network.ListenPacket((&net.UDPAddr{IP: ip, Port: port}).String())
 	if err != nil {

@@ -139,7 +139,7 @@ func (g *Gossip) checkUDP(node id.Node, m member) udpState {
 	}
 	g.udp.sendEcho(m.target(node), kindEcho, full)
 	g.udp.sendEcho(m.target(node), kindEcho, echoBytes)
-	pinged := make(chan error, 1) // older releases answer only this
+	pinged := make(chan error, 1) // a member that does not know this node yet answers only this
 	go func() {                   // like memberlist's own probes, it ends by its time-out and Close does not wait
 		_, err := g.list.Load().Ping(node.String(), net.UDPAddrFromAddrPort(m.address))
 		pinged <- err

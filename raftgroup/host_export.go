@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/internal/sys/exportsize"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -22,8 +21,8 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
-// exportPrefix starts the request for an export stream. No protobuf message starts with it, so the first
-// release refuses the request.
+// exportPrefix starts the request for an export stream. No protobuf message starts with it, so it differs
+// from the request for a snapshot.
 const exportPrefix = "\x00"
 
 // exportBuffer is how much of an export is sent at a time.
@@ -44,9 +43,8 @@ type Export struct {
 }
 
 // Export opens a stream with everything that a group committed before the call. It asks each holder once,
-// nearest first, and those in avoid last. hints are further nodes that may hold a replica. The error is an
-// *UpgradeError if all holders are too old, and matches ErrNotLeader if no quorum was reached. It matches
-// both if a live holder is too old and the other nodes reached no quorum.
+// nearest first, and those in avoid last. hints are further nodes that may hold a replica. The error matches
+// ErrNotLeader if no quorum was reached.
 func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Node) (*Export, error) {
 	nodes := append([]id.Node{h.env.Node}, h.env.Sources(group.Structure, id.Node{}, hints)...)
 	for _, node := range avoid {
@@ -54,13 +52,8 @@ func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Nod
 			nodes = append(slices.Delete(nodes, i, i+1), node)
 		}
 	}
-	var old []string
 	var errs, unavailable []error
 	for _, node := range nodes {
-		if h.env.IsFirstRelease(node) {
-			old = append(old, node.String())
-			continue
-		}
 		began := h.env.Clock.Now()
 		x, err := h.exportFrom(ctx, node, group)
 		if err == nil {
@@ -79,13 +72,8 @@ func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Nod
 	if !errors.Is(err, wire.ErrUnreadable) { // which proves a quorum without the unavailable nodes
 		err = errors.Join(append(errs, unavailable...)...)
 	}
-	switch {
-	case errors.Is(err, api.ErrNotLeader) && h.heldByFirstRelease(group):
-		return nil, errors.Join(err, &api.UpgradeError{Structure: group.Structure, Nodes: old})
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case len(old) > 0:
-		return nil, &api.UpgradeError{Structure: group.Structure, Nodes: old}
 	}
 	return nil, &wire.RemoteError{Kind: api.ErrNotLeader, Text: "no replica was found"}
 }
@@ -95,18 +83,6 @@ type unreachedError struct{ error }
 
 // Unwrap returns ErrNotLeader.
 func (unreachedError) Unwrap() error { return api.ErrNotLeader }
-
-// heldByFirstRelease reports whether a live node of feature level 0 advertises a replica of a group.
-func (h *Host) heldByFirstRelease(group id.Group) bool {
-	directory, ok := h.env.Directory.(ability.Incarnations)
-	if !ok {
-		return false
-	}
-	incarnations := directory.Incarnations(group.Structure)
-	return slices.ContainsFunc(h.env.Directory.Holders(group.Structure), func(node id.Node) bool {
-		return h.env.IsFirstRelease(node) && incarnations[node].Birth == group.Incarnation.Birth
-	})
-}
 
 func (h *Host) exportFrom(ctx context.Context, node id.Node, group id.Group) (*Export, error) {
 	req := &grouppb.ReplicaRequest{Structure: group.Structure[:], Birth: group.Incarnation.Birth, Recovery: group.Incarnation.Recovery}

@@ -28,17 +28,7 @@ type Imported struct {
 }
 
 // Import stores an export as the only replica of a new structure, within the bandwidth for snapshots.
-// It returns an *UpgradeError while nodes of the first release run, which cannot read that replica's snapshot.
 func (h *Host) Import(ctx context.Context, from io.Reader, s id.Structure) (*Imported, error) {
-	var old []string
-	for _, n := range h.env.LiveNodes() {
-		if h.env.IsFirstRelease(n.ID) {
-			old = append(old, n.ID.String())
-		}
-	}
-	if len(old) > 0 {
-		return nil, &api.UpgradeError{Structure: s, Nodes: old}
-	}
 	b, info, err := export.Import(h.env, h.rt.Files.PacedReader(ctx, from), id.Group{Structure: s}, true)
 	if err != nil {
 		return nil, err

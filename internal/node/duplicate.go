@@ -72,11 +72,10 @@ func (n *Node) withdraw() {
 }
 
 // raiseIncarnation moves this node past an incarnation that a peer has seen from another
-// process. A peer that has not verified that the other one is gone would drop it for this
-// one, so then gossip must not know of any.
-func (n *Node) raiseIncarnation(to uint64, verified bool) bool {
+// process.
+func (n *Node) raiseIncarnation(to uint64) bool {
 	g := n.peers.Gossip()
-	if g == nil || !verified && g.Contested() {
+	if g == nil {
 		return false
 	}
 	from := n.stores.Dir.Identity().Incarnation

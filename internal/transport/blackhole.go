@@ -28,7 +28,7 @@ const (
 )
 
 // probe is the request of a fetch that the transport answers itself, with the same bytes. It exceeds a jumbo
-// frame. An older node passes it to its handler, which cannot decode it. That answer shows that this direction works.
+// frame.
 var probe = slices.Concat([]byte("\x07copycat probe"), make([]byte, 9<<10-16))
 
 // carries reports whether the probe passes on a path.
@@ -48,16 +48,14 @@ func (p *peer) carries(ctx context.Context, on path) bool {
 	if c.write(appendFrame(nil, frameFetch, probe), p.t.cfg.StallTimeout) != nil {
 		return false
 	}
-	for echoed := 0; ; {
+	for {
 		f, err := c.next()
 		if err != nil {
 			return false
 		}
 		if f.kind != frameData {
-			p.older.Store(echoed != len(probe))
 			return true
 		}
-		echoed += len(f.body)
 	}
 }
 
@@ -152,17 +150,4 @@ func (p *peer) candidates(present path) (paths []path) {
 		}
 	}
 	return paths
-}
-
-// limitListener has inbound connections use small segments while an older node needs them. A newer one asks
-// for them itself.
-func (t *Transport) limitListener() {
-	t.limiting.Lock()
-	defer t.limiting.Unlock()
-	needed := false
-	for _, p := range *t.peers.Load() {
-		now, _ := p.path()
-		needed = needed || now.remedy == smallSegs && p.older.Load()
-	}
-	vnet.AcceptSmallSegments(t.listener, needed)
 }

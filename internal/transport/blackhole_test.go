@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"strings"
 	"testing"
 	"time"
@@ -187,45 +186,6 @@ func TestHeartbeatsStopWhereNothingLargePasses(t *testing.T) {
 			})
 		})
 	}
-}
-
-// foreignProbes replaces probes by requests that the other side passes to its handler, as older releases do.
-type foreignProbes struct{ Network }
-
-func (n foreignProbes) Dial(ctx context.Context, address string) (net.Conn, error) {
-	c, err := n.Network.Dial(ctx, address)
-	return foreignProbeConn{c}, err
-}
-
-type foreignProbeConn struct{ net.Conn }
-
-func (c foreignProbeConn) Write(b []byte) (int, error) {
-	if bytes.HasSuffix(b, probe) {
-		b = appendFrame(nil, frameFetch, make([]byte, len(probe)))
-	}
-	return c.Conn.Write(b)
-}
-
-// A dialer that looks for no black holes, like an older release, is told the segment size by the listener.
-func TestBlackHoleBesideAnOlderNode(t *testing.T) {
-	inMesh(t, 2, func(n byte, c *Config) {
-		if inClearText(n, c); n == 2 {
-			c.Network = foreignProbes{c.Network}
-			return
-		}
-		c.Relays = nil
-		c.Handler.(*recorder).onStream = func(_ context.Context, _ id.Node, _ []byte, w io.Writer) error {
-			_, err := io.WriteString(w, "bad request") // data, but no echo
-			return err
-		}
-	}, func(m *mesh) {
-		m.talk(3 * time.Second)
-		m.degrade(memnet.Quality{MaxPayload: 1360}, "12", "21")
-		m.transfer("message", 30*time.Second)
-		if got := m.nodes[2].Degraded(); len(got) != 1 {
-			m.Errorf("degraded: %v", got)
-		}
-	})
 }
 
 func TestSlowLinksAreNoBlackHoles(t *testing.T) {

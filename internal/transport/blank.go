@@ -16,12 +16,8 @@ import (
 // Messages keep their order across connections because the listener ranks those of one purpose by when it accepted
 // them, and an assignment may arrive late. So a blank connection only succeeds one that stood before it was dialed.
 
-const (
-	// assignSince is the minor version from which a listener takes frameAssign.
-	assignSince = 4
-	// blankLifetime is for how many ping intervals a blank connection waits for a purpose. It may hold a relay's tunnel.
-	blankLifetime = 2
-)
+// blankLifetime is for how many ping intervals a blank connection waits for a purpose. It may hold a relay's tunnel.
+const blankLifetime = 2
 
 // blank is such a connection, with where and when its dial began.
 type blank struct {
@@ -35,13 +31,9 @@ func (p purpose) assignable() bool {
 	return p == purposeUrgent || p == purposeMessages || p == purposeCalls
 }
 
-// keepBlank takes over a blank connection. The next dial on that path uses it, if the listener allows that.
+// keepBlank takes over a blank connection. The next dial on that path uses it.
 func (p *peer) keepBlank(kept blank) {
 	c := kept.conn
-	if c.remote.minor < assignSince {
-		p.t.release(c.raw)
-		return
-	}
 	p.mu.Lock()
 	p.blanks = append(p.blanks, kept)
 	p.mu.Unlock()

@@ -33,7 +33,6 @@ func TestWhenABlankConnectionIsUsed(t *testing.T) {
 	}{
 		"for messages":      {use: purposeMessages, want: true},
 		"for secured calls": {use: purposeSecuredCalls},
-		"an older listener": {use: purposeMessages, change: func(_ *mesh, _ *peer, b *blank) { b.conn.remote.minor = 3 }},
 		"another path":      {use: purposeMessages, change: func(_ *mesh, _ *peer, b *blank) { b.on.via = nodeID(3) }},
 		"an earlier process": {use: purposeMessages, change: func(m *mesh, p *peer, _ *blank) {
 			if err := p.reportUp(remoteNode{incarnation: 2}); err != nil {

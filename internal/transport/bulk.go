@@ -16,8 +16,6 @@ import (
 // A fence is a ping, which the peer answers after it has handled everything before it.
 
 const (
-	// bulkSince is the minor version from which a listener takes purposeBulk.
-	bulkSince = 3
 	// A group moves when it has sent bulkBytes within a ping interval, in messages of largeMessage or more. Only
 	// messages that add to a backlog count for that. Otherwise the group delays nobody, and a move would cost it a slow start.
 	bulkBytes, largeMessage, backlogBytes = 512 << 10, 8 << 10, 2 * directBytes
@@ -31,9 +29,8 @@ const (
 
 // bulkLane decides which of a peer's connections carries a group's ordinary messages.
 type bulkLane struct {
-	out     outbox
-	offered atomic.Bool // the peer takes purposeBulk
-	inUse   atomic.Bool // flows is not empty
+	out   outbox
+	inUse atomic.Bool // flows is not empty
 
 	mu       sync.Mutex         // taken before that of an outbox
 	flows    map[id.Group]*flow // of the groups that have sent large messages lately
@@ -56,7 +53,7 @@ func isFence(m *Message) bool { return m.Urgent }
 // send queues an ordinary message.
 func (l *bulkLane) send(m Message, later bool) error {
 	p := l.out.peer
-	large := m.size() >= largeMessage && l.offered.Load() && p.distance.isDistant()
+	large := m.size() >= largeMessage && p.distance.isDistant()
 	if !large && !l.inUse.Load() {
 		return p.ordinary.send(m, later)
 	}

@@ -98,23 +98,17 @@ func TestGroupKeepsItsOrderAcrossMoves(t *testing.T) {
 	})
 }
 
-func TestBulkStaysWithANearOrOlderPeer(t *testing.T) {
+func TestBulkStaysWithANearPeer(t *testing.T) {
 	long.Medium(t)
-	for name, prepare := range map[string]func(*mesh){
-		"near":  func(m *mesh) { m.mem.SetLatency("host1", "host2", time.Millisecond); m.talk(2 * time.Second) },
-		"older": func(m *mesh) { m.nodes[1].findPeer(nodeID(2)).bulk.offered.Store(false) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			inMesh(t, 2, withoutTLS, func(m *mesh) {
-				x := newImporter(m)
-				x.run(time.Second, 0)
-				prepare(m)
-				if x.run(500*time.Millisecond, 64); x.isOnBulk() || m.nodes[1].findPeer(nodeID(2)).bulk.out.hasWriter.Load() {
-					m.Error("a connection for bulk was dialed")
-				}
-			})
-		})
-	}
+	inMesh(t, 2, withoutTLS, func(m *mesh) {
+		x := newImporter(m)
+		x.run(time.Second, 0)
+		m.mem.SetLatency("host1", "host2", time.Millisecond)
+		m.talk(2 * time.Second)
+		if x.run(500*time.Millisecond, 64); x.isOnBulk() || m.nodes[1].findPeer(nodeID(2)).bulk.out.hasWriter.Load() {
+			m.Error("a connection for bulk was dialed")
+		}
+	})
 }
 
 func TestGroupThatDelaysNobodyStays(t *testing.T) {

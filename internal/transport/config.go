@@ -87,10 +87,9 @@ type Config struct {
 	Incarnation uint64
 	// RaiseIncarnation, if set, is called when a peer has seen this incarnation or a
 	// greater one from another process. It makes to durable and returns true, and the
-	// transport continues with that; or it declines. verified says that the peer found
-	// the other process gone; a version 1.1 peer does not check. It may block on the
-	// disk. Calls do not overlap.
-	RaiseIncarnation func(to uint64, verified bool) bool
+	// transport continues with that; or it declines. The peer has found the other process gone.
+	// It may block on the disk. Calls do not overlap.
+	RaiseIncarnation func(to uint64) bool
 	// Cluster tells this node's cluster. While it returns zero, connections
 	// are refused in both directions with ErrNotReady.
 	Cluster func() id.Cluster

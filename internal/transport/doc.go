@@ -104,35 +104,36 @@
 //
 //	dialer   hello      cluster 16, node 16, wanted node 16, incarnation 8,
 //	                    purpose 1, has a key 1, idle milliseconds 4, nonce 32,
-//	                    instance 8 (since 1.1), hash of its address 8, incarnation
-//	                    to exceed 8, instance that it probes for 8 (since 1.2)
+//	                    instance 8, hash of its address 8, incarnation
+//	                    to exceed 8, instance that it probes for 8
 //	listener challenge  nonce 32                                (with a key)
 //	dialer   proof      HMAC-SHA256 of what was said so far     (with a key)
 //	listener welcome    cluster 16, node 16, incarnation 8, HMAC 32 or zeros,
-//	                    instance 8 (since 1.1)
+//	                    instance 8
 //	listener refuse     code 1, cluster 16, node 16             (instead)
-//	                    incarnation to exceed 8, flags 8 (since 1.2; 1: a duplicate)
+//	                    incarnation to exceed 8, flags 8 (1: a duplicate)
 //
 // The dialer proves itself first, so that a stranger gets nothing to guess the
 // key from. The proofs cover both nonces, both identities, the role, and with
-// TLS the session. A newer major version is refused from the first six bytes.
+// TLS the session. A newer major version is refused from the first six bytes. A version below 1.4 is
+// refused in both directions, and its hello is answered with the six bytes "CPYC", 2, 0.
 //
 // Version 1.5 changes no record. It says that a listener with a key accepts TLS with the ALPN protocol "copycat-key",
 // unless it requires certificates.
 //
-// An operator's connection (operator.go) has purpose 5, which older listeners refuse as malformed. Its
-// bytes after the welcome belong to Config.Operator. They also refuse purpose 6, a relay's connection, on which
-// the destination's ID follows the welcome, and then the bytes of a whole connection to it.
+// An operator's connection (operator.go) has purpose 5. Its bytes after the welcome belong to Config.Operator.
+// On a relay's connection, purpose 6, the destination's ID follows the welcome, and then the bytes of a whole
+// connection to it.
 //
 // A fetch whose request is the probe of blackhole.go is answered with the same bytes, without the handler.
 //
 // Purpose 7 is for calls, like 2. Only a node that sends plain traffic otherwise uses it (secured.go).
 //
-// A ping with the number 0 says that a connection for messages is a spare. Older listeners answer it like any other.
+// A ping with the number 0 says that a connection for messages is a spare.
 //
-// Purpose 8 is for messages, like 1. It is dialed only to a listener whose welcome has version 1.3 or later.
+// Purpose 8 is for messages, like 1.
 //
-// If the welcome has version 1.4 or later, the first frame on a connection for a fetch may have type 13. Its body is
+// The first frame on a connection for a fetch may have type 13. Its body is
 // one byte, the purpose 1, 2 or 4. The connection then goes on as if it had been dialed for that purpose.
 //
 // On the others come frames (frame.go): length of the body 4, version 1, type 1, flags

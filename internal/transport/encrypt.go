@@ -14,8 +14,8 @@ import (
 // A dialer that has a key and uses no certificates runs its handshake inside TLS that verifies neither side. The proofs
 // of the key cover that session (bind), so they fail if anyone sits between the two ends.
 //
-// A listener of version 1.4 refuses this TLS, and the dialer then connects again in clear text. Anyone on the path can
-// fake that refusal. So in clear text a dialer answers only a challenge of version 1.4. Its proof covers the challenge
+// A listener of version 1.4 (release 0.13) refuses this TLS, and the dialer then connects again in clear text. Anyone on the
+// path can fake that refusal. So in clear text a dialer answers only a challenge of version 1.4. Its proof covers the challenge
 // with that version, so a newer listener rejects the proof if someone has changed the version on the way.
 
 // keyTLS keeps the post-quantum key exchange, because it is what protects a recording of the data.

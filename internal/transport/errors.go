@@ -58,6 +58,9 @@ var (
 	// ErrNewerVersion says that the other side speaks a newer major version
 	// than the refusing one can read.
 	ErrNewerVersion = errors.New("newer protocol version")
+	// ErrOlderVersion says that the other side is too old for this one. That side gets ErrNewerVersion.
+	// Gossip still admits such a node, because a node with Bootstrap that cannot join would found a second cluster.
+	ErrOlderVersion = errors.New("the other node runs release 0.11 or older, which cannot be in one cluster with this release")
 	// ErrStaleIncarnation says that a process is refused because of another one of
 	// the same node: that one had the same or a greater incarnation, as after a data
 	// directory was restored, or it still answers (ErrDuplicateNode).
@@ -71,3 +74,6 @@ var (
 	// ErrOtherProtocol is the ErrMalformed of a handshake that does not begin like a node's.
 	ErrOtherProtocol = fmt.Errorf("%w", ErrMalformed)
 )
+
+// OlderVersionRemedy tells an operator what to do about ErrOlderVersion.
+const OlderVersionRemedy = "run release 0.13 on all nodes first, or stop all nodes and start this release on their directories"

@@ -41,7 +41,6 @@ type remoteNode struct {
 	instance    uint64 // 0: it did not say
 	purpose     purpose
 	idle        time.Duration
-	minor       byte // a listener's version
 
 	address, floor, candidate uint64   // from a dialer's hello
 	at                        endpoint // where it was dialed; zero: it dialed
@@ -86,7 +85,7 @@ func (me *identity) dialHandshake(rw io.ReadWriter, target id.Node, p purpose, i
 	if err != nil {
 		return remote, err
 	}
-	remote.incarnation, remote.instance, remote.minor = w.incarnation, w.instance, r.minor()
+	remote.incarnation, remote.instance = w.incarnation, w.instance
 	switch {
 	case h.keyed && (challenge == nil || !hmac.Equal(w.mac[:], me.proof(me.key, "listener", sent, challenge, w.appendProven(nil)))):
 		return remote, fmt.Errorf("%w: node %s did not prove that it knows the key", ErrBadKey, w.node)
@@ -148,6 +147,10 @@ func (me *identity) refusedBy(body []byte, target id.Node) error {
 // as that is known, also with an error.
 func (me *identity) acceptHandshake(rw io.ReadWriter, admit func(remoteNode) error) (remoteNode, error) {
 	remote, err := me.examine(rw, admit)
+	if errors.Is(err, ErrOlderVersion) {
+		_, werr := io.WriteString(rw, tooNew)
+		return remote, errors.Join(err, werr)
+	}
 	r := refusal{code: refusalCode(err), cluster: me.cluster, node: me.node}
 	if r.code == 0 {
 		return remote, err

@@ -14,10 +14,8 @@ const maxIncarnation = 1 << 48
 
 // incarnation is this process's own incarnation.
 type incarnation struct {
-	raising iolock.Mutex // held over Config.RaiseIncarnation; guards step
-	step    uint64       // the last raise that had to be guessed
-
-	value atomic.Uint64 // changes under raising
+	raising iolock.Mutex  // held over Config.RaiseIncarnation
+	value   atomic.Uint64 // changes under raising
 }
 
 func (i *incarnation) get() uint64 { return i.value.Load() }
@@ -37,8 +35,7 @@ func (t *Transport) takeAnswer(node id.Node, err error) {
 	}
 }
 
-// raise moves this node's incarnation from claimed to beyond seen. A version 1.1 peer does
-// not say what it has seen; then the step doubles with each refusal.
+// raise moves this node's incarnation from claimed to beyond seen.
 func (t *Transport) raise(claimed, seen uint64) {
 	own := &t.incarnation
 	own.raising.Lock()
@@ -46,14 +43,7 @@ func (t *Transport) raise(claimed, seen uint64) {
 	if t.cfg.RaiseIncarnation == nil || own.get() != claimed {
 		return
 	}
-	to, step := max(claimed, seen)+1, own.step
-	if seen == 0 {
-		step = max(1, 2*step)
-		to = claimed + step
+	if highest := max(claimed, seen); highest < maxIncarnation && t.cfg.RaiseIncarnation(highest+1) {
+		own.value.Store(highest + 1)
 	}
-	if seen >= maxIncarnation || to > maxIncarnation || !t.cfg.RaiseIncarnation(to, seen != 0) {
-		return
-	}
-	own.step = step
-	own.value.Store(to)
 }

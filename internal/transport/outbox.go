@@ -121,9 +121,6 @@ func (o *outbox) write() {
 		}
 		return
 	}
-	if o.purpose == purposeMessages {
-		p.bulk.offered.Store(c.remote.minor >= bulkSince)
-	}
 	started := time.Now()
 	s := &sender{out: o, conn: c, try: tryWrite(c), live: newLiveness(&p.t.cfg, started), broken: make(chan struct{})}
 	c.live, s.live.untested = s.live, wasSpare

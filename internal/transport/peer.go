@@ -34,7 +34,6 @@ type peer struct {
 
 	nameless atomic.Bool // its name could not be looked up, or did not lead to it: it is dialed at Config.LastSeen until that fails
 	delays   atomic.Bool // see Transport.Delays
-	older    atomic.Bool // it does not echo probes, so it cannot find a black hole itself
 
 	mu             sync.Mutex         // taken after that of an outbox
 	dialBackoff    backoff            // of dials to it

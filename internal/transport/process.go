@@ -60,14 +60,13 @@ func (b *process) check(remote remoteNode) error {
 	return nil
 }
 
-// processError refuses one process of a node. It is always ErrStaleIncarnation, the only
-// reason that version 1.1 knows for that.
+// processError refuses one process of a node. It is always ErrStaleIncarnation, which is its code on the wire.
 type processError struct {
 	node      id.Node
 	duplicate bool   // another process of the node answers
 	address   string // of that process, if known
 	claimed   uint64
-	seen      uint64 // the incarnation to exceed; 0: the refusing side does not say
+	seen      uint64 // the incarnation to exceed
 }
 
 func (e *processError) Is(target error) bool {
@@ -80,8 +79,6 @@ func (e *processError) Error() string {
 		return fmt.Sprintf("%v: node %s still answers at %s", ErrDuplicateNode, e.node, e.address)
 	case e.duplicate:
 		return fmt.Sprintf("%v: node %s still answers elsewhere", ErrDuplicateNode, e.node)
-	case e.seen == 0:
-		return fmt.Sprintf("%v: node %s has incarnation %d", ErrStaleIncarnation, e.node, e.claimed)
 	}
 	return fmt.Sprintf("%v: node %s has incarnation %d, and %d was seen before", ErrStaleIncarnation, e.node, e.claimed, e.seen)
 }

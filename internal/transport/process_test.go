@@ -32,7 +32,7 @@ func (w *twins) process(host string, incarnation uint64) *Transport {
 	w.started++
 	cfg := w.config(2, newRecorder())
 	cfg.Network, cfg.BindAddress, cfg.Port, cfg.Incarnation, cfg.random = w.network.Host(host), host, 7000, incarnation, randomness(100+w.started)
-	cfg.RaiseIncarnation = func(uint64, bool) bool { return true }
+	cfg.RaiseIncarnation = func(uint64) bool { return true }
 	cfg.Resolve = func(n id.Node) (string, bool) {
 		if n == nodeID(2) {
 			return host + ":7000", true
@@ -175,19 +175,16 @@ func TestRestoredNodeRaisesItsIncarnation(t *testing.T) {
 	}
 }
 
-// A version 1.1 peer refuses without a number: the steps double.
-func TestRaiseAfterRefusalsOfAnOlderPeer(t *testing.T) {
+func TestRaiseAfterRefusals(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		tr := newTwins(t).process("home", 1)
-		old := (&refusal{code: 6, cluster: clusterID(1), node: nodeID(1)}).append(nil)[:33]
-		for _, want := range []uint64{2, 4, 8} {
-			me := identity{node: nodeID(2), incarnation: tr.incarnation.get()}
-			for range 2 { // connections that were refused together count once
-				tr.takeAnswer(nodeID(1), me.refusedBy(old, nodeID(1)))
-			}
-			if got := tr.incarnation.get(); got != want {
-				t.Fatalf("incarnation %d, want %d", got, want)
+		me := identity{node: nodeID(2), incarnation: 1}
+		for _, seen := range []uint64{7, 9} { // connections that were refused together count once
+			stale := refusal{code: refusalCode(ErrStaleIncarnation), cluster: clusterID(1), node: nodeID(1), seen: seen}
+			tr.takeAnswer(nodeID(1), me.refusedBy(stale.append(nil), nodeID(1)))
+			if got := tr.incarnation.get(); got != 8 {
+				t.Fatalf("incarnation %d, want 8", got)
 			}
 		}
 		tr.raise(8, 1<<64-1)

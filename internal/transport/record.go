@@ -20,9 +20,14 @@ const (
 	recordMagic  = "CPYC"
 	versionMajor = 1
 	versionMinor = 5
+	oldestMinor  = 4 // that of release 0.13
 	recordHeader = 10
 	maxRecord    = 1 << 10 // of a body
 )
+
+// tooNew answers a hello below oldestMinor. It claims a newer major version, which is the one answer that those
+// releases report as a mismatch of versions. They would take an unknown refusal code for a peer that is down.
+const tooNew = recordMagic + "\x02\x00"
 
 type recordKind byte
 
@@ -91,9 +96,9 @@ type hello struct {
 	keyed        bool
 	idle         time.Duration // after which the dialer closes a connection
 	nonce        [nonceSize]byte
-	instance     uint64 // since 1.1; 0: not told
+	instance     uint64
 
-	// Since 1.2; 0: not told.
+	// Each of these is 0 if it does not apply.
 	address   uint64 // addressTag of where the dialer says that it listens
 	floor     uint64 // the incarnation that the target must exceed
 	candidate uint64 // makes this a probe, on behalf of that instance of the target
@@ -128,19 +133,11 @@ func parseHello(body []byte) (h hello, err error) {
 	h.keyed = keyed == 1
 	h.idle = time.Duration(d.uint32()) * time.Millisecond
 	copy(h.nonce[:], d.take(nonceSize))
-	h.instance, h.address, h.floor, h.candidate = d.optional(), d.optional(), d.optional(), d.optional()
+	h.instance, h.address, h.floor, h.candidate = d.uint64(), d.uint64(), d.uint64(), d.uint64()
 	if d.failed || keyed > 1 || h.purpose < purposeMessages || h.purpose > purposeBulk {
 		return h, fmt.Errorf("%w: hello of %d bytes", ErrMalformed, len(body))
 	}
 	return h, nil
-}
-
-// optional reads a number that an earlier minor version does not send.
-func (d *decoder) optional() uint64 {
-	if len(d.rest) < 8 {
-		return 0
-	}
-	return d.uint64()
 }
 
 // welcome is the last record of a handshake that succeeds.
@@ -149,7 +146,7 @@ type welcome struct {
 	node        id.Node
 	incarnation uint64
 	mac         [macSize]byte // zero without a key
-	instance    uint64        // since 1.1, and behind the proof; 0: not told
+	instance    uint64        // behind the proof
 }
 
 func (w *welcome) append(b []byte) []byte {
@@ -170,7 +167,7 @@ func parseWelcome(body []byte) (w welcome, err error) {
 	copy(w.node[:], d.take(16))
 	w.incarnation = d.uint64()
 	copy(w.mac[:], d.take(macSize))
-	w.instance = d.optional()
+	w.instance = d.uint64()
 	if d.failed {
 		return w, fmt.Errorf("%w: welcome of %d bytes", ErrMalformed, len(body))
 	}
@@ -183,7 +180,7 @@ type refusal struct {
 	cluster id.Cluster
 	node    id.Node
 
-	// Since 1.2, with ErrStaleIncarnation.
+	// With ErrStaleIncarnation.
 	seen      uint64 // the incarnation to exceed
 	duplicate bool   // another process of the dialer's node answers
 }
@@ -219,8 +216,8 @@ func parseRefusal(body []byte) (r refusal, err error) {
 	r.code = d.byte()
 	copy(r.cluster[:], d.take(16))
 	copy(r.node[:], d.take(16))
-	r.seen = d.optional()
-	r.duplicate = d.optional()&1 != 0
+	r.seen = d.uint64()
+	r.duplicate = d.uint64()&1 != 0
 	if d.failed {
 		return r, fmt.Errorf("%w: refusal of %d bytes", ErrMalformed, len(body))
 	}
@@ -275,6 +272,9 @@ func readRecord(r io.Reader) (record, error) {
 	end := recordHeader + size
 	if crc32.Checksum(raw[:end], castagnoli) != binary.LittleEndian.Uint32(raw[end:]) {
 		return record{}, fmt.Errorf("%w: checksum of a handshake record", ErrMalformed)
+	}
+	if raw[5] < oldestMinor { // only now: closing a connection with unread bytes could discard the answer
+		return record{}, fmt.Errorf("%w (protocol %d.%d): %s", ErrOlderVersion, raw[4], raw[5], OlderVersionRemedy)
 	}
 	return record{kind: recordKind(raw[6]), body: raw[recordHeader:end], raw: raw}, nil
 }

@@ -50,7 +50,8 @@ func (e tlsError) Unwrap() error { return e.cause }
 
 // isRejection reports whether a handshake failed because one side does not accept the other.
 func isRejection(err error) bool {
-	if errors.Is(err, ErrBadKey) || errors.Is(err, ErrWrongCluster) || errors.Is(err, ErrNewerVersion) || errors.Is(err, errDowngrade) {
+	versionsDiffer := errors.Is(err, ErrNewerVersion) || errors.Is(err, ErrOlderVersion)
+	if versionsDiffer || errors.Is(err, ErrBadKey) || errors.Is(err, ErrWrongCluster) || errors.Is(err, errDowngrade) {
 		return true
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok {

@@ -194,15 +194,11 @@ func (p *peer) switchTo(from, to path) (switched bool) {
 	p.dialBackoff.reset()
 	var stale []*conn
 	for l := range p.links {
-		dialed := l.c.inbound == 0 && (to != path{} || l.c.remote.purpose != purposeFetch)
-		if dialed || l.c.inbound != 0 && to.remedy == smallSegs && p.older.Load() {
+		if l.c.inbound == 0 && (to != path{} || l.c.remote.purpose != purposeFetch) {
 			stale = append(stale, l.c)
 		}
 	}
 	p.mu.Unlock()
-	if from.remedy == smallSegs || to.remedy == smallSegs {
-		t.limitListener() // before the peer dials again
-	}
 	for _, c := range stale {
 		closeQuietly(c.raw)
 	}

@@ -173,7 +173,7 @@ func (p *peer) countReplaceable() (n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for l := range p.links {
-		if c := l.c; c.inbound == 0 && c.remote.purpose.assignable() && c.remote.minor >= assignSince {
+		if c := l.c; c.inbound == 0 && c.remote.purpose.assignable() {
 			n++
 		}
 	}

@@ -50,8 +50,10 @@ func TestEitherEndAsksForSmallSegments(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
-	for _, asks := range []struct{ dialer, listener bool }{{true, false}, {false, true}, {false, false}} {
-		vnet.AcceptSmallSegments(l, asks.listener)
+	for _, asks := range []struct{ dialer, listener bool }{{true, false}, {false, false}, {false, true}} {
+		if asks.listener {
+			vnet.AcceptSmallSegments(l)
+		}
 		dialed, err := tcp{}.Dial(vnet.WithSmallSegments(t.Context(), asks.dialer), l.Addr().String())
 		if err != nil {
 			t.Fatal(err)

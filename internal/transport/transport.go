@@ -53,7 +53,6 @@ type Transport struct {
 	queuedMu sync.Mutex // taken after an outbox's mu
 	queued   []*outbox  // those with messages that wait for Flush
 
-	limiting sync.Mutex // orders changes of the listener's segment size
 	randomMu sync.Mutex // guards cfg.random
 
 	mu       sync.Mutex

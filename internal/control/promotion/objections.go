@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 // situation is all that decides whether a promotion may begin.
@@ -35,14 +36,17 @@ func (s situation) refusal() string {
 
 // objectionsThere says why another site may go on taking writes.
 func (s situation) objectionsThere() (reasons []string) {
-	var answers, runs, doubts []string
+	var answers, runs, tooOld, doubts []string
 	for _, o := range s.answering {
 		answers = append(answers, fmt.Sprintf("node %s in data center %q answers", o.ID, o.DataCenter))
 	}
 	for _, u := range s.unusable {
-		if u.InDoubt {
+		switch {
+		case u.InDoubt:
 			doubts = append(doubts, fmt.Sprintf("node %s in another data center may be running (%s)", u.Node, u.Cause))
-		} else {
+		case u.TooOld:
+			tooOld = append(tooOld, fmt.Sprintf("node %s in another data center runs release 0.11 or older", u.Node))
+		default:
 			runs = append(runs, fmt.Sprintf("node %s in another data center runs, although this one cannot connect to it (%s)", u.Node, u.Cause))
 		}
 	}
@@ -64,6 +68,10 @@ func (s situation) objectionsThere() (reasons []string) {
 	if len(runs) > 0 && !s.Force {
 		reasons = append(reasons, enumerate(runs)+". Both would take writes. "+
 			"Repair the certificates or the link, or make sure that the other data center is stopped and use -force")
+	}
+	if len(tooOld) > 0 && !s.Force {
+		reasons = append(reasons, enumerate(tooOld)+". Both would take writes. "+
+			"To connect them, "+transport.OlderVersionRemedy+". Or make sure that the other data center is stopped and use -force")
 	}
 	if len(doubts) > 0 && !s.Force && !s.OtherSiteStopped {
 		reasons = append(reasons, enumerate(doubts)+". "+

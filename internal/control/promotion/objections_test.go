@@ -25,6 +25,7 @@ func TestRefusalListsEveryReasonThatIsNotWaived(t *testing.T) {
 	answers := func(s *situation) { s.answering = []gossip.Node{{ID: id.Node{1}, DataCenter: "a"}} }
 	runs := func(s *situation) { s.unusable = append(s.unusable, unusable{Node: id.Node{2}}) }
 	doubt := func(s *situation) { s.unusable = append(s.unusable, unusable{Node: id.Node{3}, InDoubt: true}) }
+	tooOld := func(s *situation) { s.unusable = append(s.unusable, unusable{Node: id.Node{4}, TooOld: true}) }
 	silent := func(s *situation) { s.silent = []string{"node b2"} }
 	lacks := func(s *situation) { s.plan = append(s.plan, missing, verdict{}) }
 	threeSites := func(s *situation) { s.otherSites = []string{"a", "c"} }
@@ -46,6 +47,8 @@ func TestRefusalListsEveryReasonThatIsNotWaived(t *testing.T) {
 		"it answers the primary":        {changes{answers, primary}, []string{"primary one already"}},
 		"it is back in the middle":      {changes{answers, begun, threeSites}, nil},
 		"it was promoted later":         {changes{answers, begun, overtaken}, []string{"promoted later"}},
+		"it is too old":                 {changes{tooOld, stopped}, []string{"run release 0.13 on all nodes"}},
+		"it is too old, and force":      {changes{tooOld, force}, nil},
 		"a doubt":                       {changes{doubt}, []string{saysDoubt}},
 		"many doubts":                   {changes{doubt, doubt, doubt, doubt}, []string{"likewise 1 more"}},
 		"a waived doubt":                {changes{doubt, stopped}, nil},

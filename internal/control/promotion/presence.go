@@ -54,9 +54,9 @@ func (s sighting) judge() (_ presence, cause string) {
 	switch v := s.visit; {
 	case isAnswer(s.call), isAnswer(v.err):
 		return answering, ""
-	case isOtherProcess(s.call):
+	case rpc.IsOtherProcess(s.call):
 		return running, s.call.Error()
-	case isOtherProcess(v.err):
+	case rpc.IsOtherProcess(v.err):
 		return running, v.err.Error()
 	case s.gossips:
 		return running, "it answers gossip, but no call: " + v.err.Error()
@@ -75,11 +75,6 @@ func (s sighting) judge() (_ presence, cause string) {
 // isAnswer reports whether a result comes from the node that was meant. A rejected certificate may come from a firewall.
 func isAnswer(err error) bool {
 	return err == nil || errors.Is(err, transport.ErrBusy) || errors.Is(err, transport.ErrBadKey)
-}
-
-// isOtherProcess reports whether a node runs that cannot work with this process.
-func isOtherProcess(err error) bool {
-	return errors.Is(err, transport.ErrNewerVersion) || errors.Is(err, transport.ErrStaleIncarnation)
 }
 
 // foundNobody lists the failures which show that the node is not at its address. All others are doubts.

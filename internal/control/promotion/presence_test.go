@@ -38,6 +38,7 @@ func TestPresence(t *testing.T) {
 		"at its remembered address":  {sighting{visit: failedIn(locating, noSuchHost).visit}, answering},
 		"only gossip":                {sighting{gossips: true, call: silence, visit: silentIn(dialing).visit}, running},
 		"gossip beside a rejection":  {sighting{gossips: true, call: alert, visit: failedIn(greeting, alert).visit}, running},
+		"an older version":           {failedIn(greeting, errors.Join(transport.ErrKeyAlone, transport.ErrOlderVersion)), running},
 		"a newer version":            {failedIn(greeting, transport.ErrNewerVersion), running},
 		"a stale incarnation":        {called(transport.ErrStaleIncarnation), running},
 		"no such host":               {failedIn(locating, noSuchHost), inDoubt},

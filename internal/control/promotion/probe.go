@@ -16,6 +16,7 @@ type unusable struct {
 	Node    id.Node
 	Cause   string
 	InDoubt bool `json:"Unresolved,omitempty"` // release 0.13 knows it by that name
+	TooOld  bool `json:",omitempty"`           // see transport.ErrOlderVersion
 }
 
 // probeAll returns the nodes that answer, and the others that are not lost.
@@ -30,7 +31,8 @@ func (s *Service) probeAll(ctx context.Context, nodes []id.Node) (reached []id.N
 		case answering:
 			reached = append(reached, nodes[i])
 		case running, inDoubt:
-			others = append(others, unusable{Node: nodes[i], Cause: cause, InDoubt: verdict == inDoubt})
+			tooOld := errors.Is(seen.visit.err, transport.ErrOlderVersion)
+			others = append(others, unusable{Node: nodes[i], Cause: cause, InDoubt: verdict == inDoubt, TooOld: tooOld})
 		case lost:
 		}
 	}

@@ -19,6 +19,12 @@ func IsRejection(err error) bool {
 	return isTLSRejection || errors.Is(err, transport.ErrBadKey)
 }
 
+// IsOtherProcess reports whether a node runs that cannot work with this process.
+func IsOtherProcess(err error) bool {
+	versionsDiffer := errors.Is(err, transport.ErrNewerVersion) || errors.Is(err, transport.ErrOlderVersion)
+	return versionsDiffer || errors.Is(err, transport.ErrStaleIncarnation)
+}
+
 // handshakeMagic begins the transport's handshake, and so the refusal with which a node without TLS answers a TLS hello.
 const handshakeMagic = "CPYC"
 

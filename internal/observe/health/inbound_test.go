@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -61,6 +62,10 @@ func TestAdviceOfAnUnreachableNode(t *testing.T) {
 		"one address twice": {Facts{
 			NoCatalog: true, GossipConflicts: []gossip.Conflict{{Kind: gossip.SameAddress, Err: errors.New("the same")}},
 		}, "warning wrong_node", "restore a backup"},
+		"a peer that is too old": {Facts{
+			Peers: []gossip.Node{{ID: peer, Alive: true}}, Probes: map[id.Node]ProbeResult{peer: {Err: transport.ErrOlderVersion}},
+			Groups: []*api.GroupStatus{{QuorumLost: true, Voters: map[id.Replica]id.Node{1: peer}}},
+		}, transport.OlderVersionRemedy, "firewall"},
 		"a silent voter": {Facts{
 			Expected: []gossip.Node{{ID: peer, Transport: "10.244.0.12:11983"}},
 			Groups:   []*api.GroupStatus{{Voters: map[id.Replica]id.Node{1: peer}}},

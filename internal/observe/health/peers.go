@@ -15,10 +15,16 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
-const connectRemedy = "check the firewall for CopyCatPort, and Hostname, TLS and ClusterKey on both nodes"
+func connectRemedy(failure error) string {
+	if errors.Is(failure, transport.ErrOlderVersion) {
+		return transport.OlderVersionRemedy
+	}
+	return "check the firewall for CopyCatPort, and Hostname, TLS and ClusterKey on both nodes"
+}
 
 func (f *Facts) connectionConditions() (found []Condition) {
 	reached := false
@@ -34,7 +40,7 @@ func (f *Facts) connectionConditions() (found []Condition) {
 			first, leaders = r.Err, f.leaderNodes()
 		}
 		found = append(found, Condition{
-			Kind: condition.PeerUnreachable, Severity: criticalIf(leaders[peer.ID]), Peer: peer.ID.String(), Remedy: connectRemedy,
+			Kind: condition.PeerUnreachable, Severity: criticalIf(leaders[peer.ID]), Peer: peer.ID.String(), Remedy: connectRemedy(r.Err),
 			Cause: fmt.Errorf("%w: node %s is running, but connections to %s fail: %w", fault.ErrUnreachable, peer.ID, peer.Transport, r.Err),
 		})
 	}
@@ -42,7 +48,7 @@ func (f *Facts) connectionConditions() (found []Condition) {
 		return found
 	}
 	return append(found, Condition{
-		Kind: condition.Isolated, Severity: condition.Critical, Remedy: connectRemedy,
+		Kind: condition.Isolated, Severity: condition.Critical, Remedy: connectRemedy(first),
 		Cause: fmt.Errorf("%w: this node cannot connect to any of its %d running peers: %w", fault.ErrUnreachable, len(running), cmp.Or(first, errNoHandshake)),
 	})
 }

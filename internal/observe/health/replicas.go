@@ -37,8 +37,8 @@ func (f *Facts) replicaConditions() (found []Condition) {
 			c.Remedy = "start or reconnect a majority of the voters; if their disks are lost, see copycat recover -h"
 			if slices.ContainsFunc(f.Nodes, func(o gossip.Node) bool { return isOutdatedVoter(o, g) }) {
 				c.Remedy = "upgrade the voters that were rolled back: their release is too old for the structure's feature level; copycat upgrade shows each node's level"
-			} else if f.blockedFromVoters(g) {
-				c.Remedy = connectRemedy
+			} else if blocked := f.blockedFromVoters(g); blocked != nil {
+				c.Remedy = connectRemedy(blocked)
 			} else if f.dependsOnOtherSite(g) {
 				c.Remedy = condition.PromoteRemedy
 			}
@@ -63,15 +63,18 @@ func (f *Facts) replicaConditions() (found []Condition) {
 	return found
 }
 
-// blockedFromVoters reports whether a majority of a group's voters is running, and connections to one of them fail.
-func (f *Facts) blockedFromVoters(g *api.GroupStatus) (blocked bool) {
+// blockedFromVoters returns why connections to a group's voters fail, if a majority of them is running.
+func (f *Facts) blockedFromVoters(g *api.GroupStatus) (blocked error) {
 	running := 0
 	for _, node := range g.Voters {
 		if r, probed := f.Probes[node]; node == f.Self || probed && !r.silent() {
-			running, blocked = running+1, blocked || r.Err != nil
+			running, blocked = running+1, errors.Join(blocked, r.Err)
 		}
 	}
-	return blocked && majority.Is(running, len(g.Voters))
+	if !majority.Is(running, len(g.Voters)) {
+		return nil
+	}
+	return blocked
 }
 
 func (f *Facts) subscriptionConditions() (found []Condition) {

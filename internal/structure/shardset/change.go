@@ -109,7 +109,7 @@ func (c Cluster) DeleteAll(ctx context.Context, records []catalog.Record) error 
 func (c Cluster) AlterShards(ctx context.Context, hint id.Group, name string, alter func(context.Context, id.Structure) error) error {
 	if hint.Incarnation.Birth != 0 {
 		g, err := c.WithPatience(LookupTimeout).Scan(ctx, catalog.Record{Structure: hint.Structure, Incarnation: hint.Incarnation}, DepthKind)
-		if err == nil && g.Kind != KindMap || errors.Is(err, api.ErrUpgradeRequired) {
+		if err == nil && g.Kind != KindMap {
 			return nil
 		}
 	}

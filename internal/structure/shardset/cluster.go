@@ -93,7 +93,7 @@ func (c Cluster) retryExport(ctx context.Context, r catalog.Record, avoid []id.N
 		switch {
 		case lookupErr == nil && now.Ends(r.Incarnation.Birth):
 			return nil, api.ErrDeleted
-		case errors.Is(err, api.ErrUpgradeRequired) && !errors.Is(err, api.ErrNotLeader), giveUp(err):
+		case giveUp(err):
 			return nil, err
 		case lookupErr == nil && now.Incarnation.Birth == r.Incarnation.Birth:
 			r = now
@@ -107,7 +107,7 @@ func (c Cluster) retryExport(ctx context.Context, r catalog.Record, avoid []id.N
 }
 
 // Scan summarizes a group. It waits for a quorum. Only if its patience is bounded does it also wait for unreadable
-// replicas, and for a group that a node of feature level 0 holds, which is no part of a store.
+// replicas.
 func (c Cluster) Scan(ctx context.Context, r catalog.Record, depth Depth) (*Group, error) {
 	var broken []id.Node
 	for failures := 0; ; {
@@ -115,7 +115,7 @@ func (c Cluster) Scan(ctx context.Context, r catalog.Record, depth Depth) (*Grou
 			if !errors.Is(err, api.ErrNotLeader) && !errors.Is(err, api.ErrBusy) && c.patience == 0 {
 				failures++
 			}
-			return failures >= maxFailedScans || c.patience == 0 && errors.Is(err, api.ErrUpgradeRequired)
+			return failures >= maxFailedScans
 		})
 		if err != nil {
 			return nil, fmt.Errorf("structure %s: %w", r.Structure, err)
@@ -131,12 +131,11 @@ func (c Cluster) Scan(ctx context.Context, r catalog.Record, depth Depth) (*Grou
 	}
 }
 
-// Survey scans several groups. It leaves out those that were deleted, and those that only nodes of feature
-// level 0 hold, which have no sharded stores.
+// Survey scans several groups. It leaves out those that were deleted.
 func (c Cluster) Survey(ctx context.Context, records []catalog.Record, depth Depth) ([]*Group, error) {
 	groups := make([]*Group, len(records))
 	err := each(ctx, records, func(ctx context.Context, i int) (err error) {
-		if groups[i], err = c.Scan(ctx, records[i], depth); errors.Is(err, api.ErrDeleted) || errors.Is(err, api.ErrUpgradeRequired) {
+		if groups[i], err = c.Scan(ctx, records[i], depth); errors.Is(err, api.ErrDeleted) {
 			return nil
 		}
 		return err

@@ -31,7 +31,7 @@ func (c Cluster) RefuseShard(ctx context.Context, structure id.Structure, name s
 	switch g, err := c.Scan(ctx, found[0], DepthMap); {
 	case err != nil && ctx.Err() != nil:
 		return errors.Join(ctx.Err(), err)
-	case errors.Is(err, api.ErrDeleted), errors.Is(err, api.ErrUpgradeRequired):
+	case errors.Is(err, api.ErrDeleted):
 		return nil
 	case err == nil && g.Kind == KindShard:
 	case name == "", err == nil && g.Kind != KindEmpty: // only its name shows that an empty or unreadable group is a shard

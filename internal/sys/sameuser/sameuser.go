@@ -89,7 +89,7 @@ func (l *listener) Accept() (net.Conn, error) {
 }
 
 // AcceptSmallSegments passes vnet.AcceptSmallSegments on.
-func (l *listener) AcceptSmallSegments(small bool) { vnet.AcceptSmallSegments(l.Listener, small) }
+func (l *listener) AcceptSmallSegments() { vnet.AcceptSmallSegments(l.Listener) }
 
 func listenerOwner(at netip.AddrPort) (User, error) { return owner(at, netip.AddrPort{}) }
 

@@ -31,18 +31,14 @@ func ControlDial(ctx context.Context, _, _ string, c syscall.RawConn) error {
 	return nil
 }
 
-// AcceptSmallSegments says whether a listener asks for SmallSegment on the connections that it accepts from now on.
-func AcceptSmallSegments(l net.Listener, small bool) {
+// AcceptSmallSegments has a listener ask for SmallSegment on the connections that it accepts from now on.
+func AcceptSmallSegments(l net.Listener) {
 	switch l := l.(type) {
-	case interface{ AcceptSmallSegments(bool) }:
-		l.AcceptSmallSegments(small)
+	case interface{ AcceptSmallSegments() }:
+		l.AcceptSmallSegments()
 	case syscall.Conn:
-		size := 0 // the default
-		if small {
-			size = SmallSegment
-		}
 		if c, err := l.SyscallConn(); err == nil {
-			setMaxSegment(c, size)
+			setMaxSegment(c, SmallSegment)
 		}
 	}
 }

@@ -103,4 +103,4 @@ func (p *pipe) blockedLocked() bool {
 }
 
 // AcceptSmallSegments is called by vnet.AcceptSmallSegments.
-func (l *listener) AcceptSmallSegments(small bool) { l.small.Store(small) }
+func (l *listener) AcceptSmallSegments() { l.small.Store(true) }

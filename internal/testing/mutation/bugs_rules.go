@@ -329,12 +329,6 @@ var ruleBugs = []bug{
 		units: []string{replica}, test: "TestSnapshotOfACopyThatIsOutvotedMeanwhileIsDropped",
 	},
 	{
-		name:  "TakeSnapshot: demand an upgrade at once",
-		why:   "the catalog may know a holder that needs none",
-		edits: []edit{{engine + "/takesnapshot/takesnapshot.go", ` && !isFirst && `, ` && (!isFirst || true) && `}},
-		units: []string{engine + "/takesnapshot"}, test: "TestCatalogIsAskedBeforeAnUpgradeIsDemanded",
-	},
-	{
 		name:  "TakeSnapshot: count patience from the first invitation",
 		why:   "one failed RPC abandons a slow producer",
 		edits: []edit{{engine + "/takesnapshot/invite.go", `servedAt = now`, ``}},

@@ -15,34 +15,28 @@ import (
 )
 
 // expectExport has node 3 ask all nodes for an export, which must fail.
-func (c *cluster) expectExport(why string, noQuorum, tooOld bool) {
+func (c *cluster) expectExport(why string, noQuorum bool) {
 	c.t.Helper()
 	var hints []id.Node
 	for _, n := range c.Nodes {
 		hints = append(hints, n.ID)
 	}
 	_, err := c.Nodes[3].Host.Export(c.ctx(), c.status(0).Group, hints, nil)
-	if err == nil || errors.Is(err, api.ErrNotLeader) != noQuorum || errors.Is(err, api.ErrUpgradeRequired) != tooOld {
+	if err == nil || errors.Is(err, api.ErrNotLeader) != noQuorum {
 		c.t.Errorf("%s: %v", why, err)
 	}
 }
 
-func TestExportBesideOldAndUnreachableNodes(t *testing.T) {
+func TestExportBesideUnreachableNodes(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		c.roles()
 		c.Nodes[3].Start()
 		time.Sleep(time.Second)
 		for i := range 3 {
-			c.old[i].Store(true)
-		}
-		c.expectExport("the holders are old, and node 4 is down", true, true)
-		for i := range 3 {
-			c.old[i].Store(false)
 			c.isolate(i)
 		}
-		c.old[4].Store(true)
 		c.Nodes[4].Start()
-		c.expectExport("the holders are unreachable, and the old node is none", true, false)
+		c.expectExport("the holders are unreachable", true)
 	})
 }
 
@@ -65,9 +59,9 @@ func TestExportOfUnreadableSnapshots(t *testing.T) {
 			})
 		}
 		c.Nodes[3].Start()
-		c.expectExport("there is a quorum, and node 4 is down", false, false)
+		c.expectExport("there is a quorum, and node 4 is down", false)
 		c.Nodes[1].Stop()
 		c.Nodes[2].Stop()
-		c.expectExport("there is no quorum", true, false)
+		c.expectExport("there is no quorum", true)
 	})
 }

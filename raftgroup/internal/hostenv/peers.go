@@ -15,15 +15,6 @@ func (e *Env) LevelOf(node id.Node) (_ grouplog.Level, known bool) {
 	return grouplog.Level(level), known
 }
 
-// IsFirstRelease reports whether another node is known to have feature level 0.
-func (e *Env) IsFirstRelease(node id.Node) bool {
-	if node == e.Node {
-		return false
-	}
-	level, known := e.LevelOf(node)
-	return known && level == grouplog.LevelBase
-}
-
 // ClusterLevel returns the highest feature level that all live nodes support.
 func (e *Env) ClusterLevel() grouplog.Level {
 	lowest := grouplog.MaxLevel

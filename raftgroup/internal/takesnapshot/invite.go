@@ -9,7 +9,6 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -27,10 +26,9 @@ type refusal struct {
 type refusalKind uint8
 
 const (
-	declined     refusalKind = iota // the subscriber runs
-	ended                           // only its session is left
-	unavailable                     // its node or its replica has not served the invitation
-	olderRelease                    // its node knows no invitations
+	declined    refusalKind = iota // the subscriber runs
+	ended                          // only its session is left
+	unavailable                    // its node or its replica has not served the invitation
 )
 
 // inviteNext invites the oldest subscriber that has not refused. It returns an error if there is none.
@@ -73,8 +71,6 @@ func (t *taking) invite(ctx context.Context, session uint64, node id.Node) error
 		switch now := t.env.Clock.Now(); {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case isOlderRelease(err):
-			return refuse(olderRelease, "it runs a release without TakeSnapshot")
 		case err != nil && (t.isAway(node) || now.Sub(servedAt) >= patience):
 			return refuse(unavailable, err.Error())
 		case err != nil:
@@ -96,20 +92,15 @@ func (t *taking) invite(ctx context.Context, session uint64, node id.Node) error
 
 // explainRefusals returns the error of a call that no subscriber has served.
 func (t *taking) explainRefusals() error {
-	var reasons, old []string
+	var reasons []string
 	hasDeclined := false
 	for _, r := range t.refusals {
 		reasons = append(reasons, fmt.Sprintf("the subscriber on node %s: %s", r.node, r.reason))
 		hasDeclined = hasDeclined || r.kind == declined
-		if r.kind == olderRelease && !slices.Contains(old, r.node.String()) {
-			old = append(old, r.node.String())
-		}
 	}
 	switch {
 	case hasDeclined:
 		return fmt.Errorf("%w: %s", fault.ErrNoSnapshot, list(reasons))
-	case len(old) > 0:
-		return &api.UpgradeError{Structure: t.Structure, Nodes: old}
 	case len(reasons) > 0:
 		return fmt.Errorf("%w: %w: %s", fault.ErrNoSnapshot, fault.ErrNoSubscriber, list(reasons))
 	}

@@ -53,31 +53,20 @@ func answerWith(view *grouppb.TakeSnapshotResponse) []byte {
 
 func refuseWith(err error) []byte { return grouplog.Marshal(new(wire.AnswerFor(err))) }
 
-// Gossip knows only a holder of an older release, and the catalog may know another.
-func TestCatalogIsAskedBeforeAnUpgradeIsDemanded(t *testing.T) {
-	for name, test := range map[string]struct {
-		located []id.Node
-		want    error
-	}{
-		"it knows a newer holder": {[]id.Node{memberNode(2)}, nil},
-		"it knows none":           {nil, api.ErrUpgradeRequired},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			g := interceptedGroup{scriptedGroup: &scriptedGroup{members: make([]member, 3)}, holders: []id.Node{memberNode(1)}, located: test.located}
-			g.intercept = func(to id.Node, method uint16, _ []byte) ([]byte, error) {
-				switch {
-				case method == wire.MethodTakeSnapshot && to == memberNode(0):
-					return refuseWith(api.ErrUnknownGroup), nil
-				case method == wire.MethodTakeSnapshot && to == memberNode(1):
-					return refuseWith(fmt.Errorf("method %d", method)), nil
-				}
-				return nil, nil
+// Gossip knows only a node that has lost its replica, and the catalog knows a holder.
+func TestCatalogIsAskedForOtherHolders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := interceptedGroup{scriptedGroup: &scriptedGroup{members: make([]member, 3)}, holders: []id.Node{memberNode(1)}, located: []id.Node{memberNode(2)}}
+		g.intercept = func(to id.Node, method uint16, _ []byte) ([]byte, error) {
+			if method == wire.MethodTakeSnapshot && to != memberNode(2) {
+				return refuseWith(api.ErrUnknownGroup), nil
 			}
-			if err := g.take(t.Context()); !errors.Is(err, test.want) {
-				t.Errorf("%s: got %v, want %v", name, err, test.want)
-			}
-		})
-	}
+			return nil, nil
+		}
+		if err := g.take(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // producing returns a group whose only subscriber, on the second node, needs some time for the snapshot.

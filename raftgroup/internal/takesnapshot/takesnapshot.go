@@ -7,11 +7,10 @@
 // An ordinary snapshot request stays in the applied state until somebody serves it, perhaps the program's next version
 // or a stub. An invitation is an entry without effect, which the subscriber's own replica proposes, and which only
 // that subscriber serves while the caller waits. So it needs nothing of the leader, and no feature level.
-// Step 3 uses only RPCs that earlier releases answer.
 //
 // Session events and timers do not count as changes in step 1, and a disputed snapshot does not count in step 2.
 //
-// An invitation is a SnapshotRequest without a session, which older releases ignore. Every copy takes its digest and
+// An invitation is a SnapshotRequest without a session. Every copy takes its digest and
 // saves its position at that entry. The invited subscriber produces the snapshot only if a caller has polled its replica
 // within the last two seconds. A production that has begun is completed. The announcement and the transfers are the
 // usual ones, and the snapshot is never optional.
@@ -94,8 +93,8 @@ func Take(ctx context.Context, env *hostenv.Env, call Call) (Goal, error) {
 	}
 	t.enter(searchStage)
 	err := t.run(ctx)
-	if _, isUpgrade := errors.AsType[*api.UpgradeError](err); err == nil || isUpgrade {
-		return t.goal, env.Named(call.Structure, err)
+	if err == nil {
+		return t.goal, nil
 	}
 	if ctx.Err() != nil {
 		err = fmt.Errorf("%s: %w", t.stage, err)
@@ -138,13 +137,9 @@ func (t *taking) covers(ref *grouppb.SnapshotRef) bool {
 
 // describe returns a view of the group that includes everything committed before this method was called.
 func (t *taking) describe(ctx context.Context) (*grouppb.TakeSnapshotResponse, error) {
-	for pause, isFirst := firstPause, true; ; pause, isFirst = min(4*pause, maxSearchPause), false {
-		view, old := t.askReplicas(ctx)
-		switch {
-		case view != nil:
+	for pause := firstPause; ; pause = min(4*pause, maxSearchPause) {
+		if view := t.askReplicas(ctx); view != nil {
 			return view, t.follow(view)
-		case len(old) > 0 && !isFirst && ctx.Err() == nil: // the first round lacks the catalog's hints
-			return nil, &api.UpgradeError{Structure: t.Structure, Nodes: old}
 		}
 		// Without a quorum no subscriber could have served its invitation.
 		t.refusals = slices.DeleteFunc(t.refusals, func(r refusal) bool { return r.kind == unavailable })
@@ -159,29 +154,19 @@ func (t *taking) describe(ctx context.Context) (*grouppb.TakeSnapshotResponse, e
 	}
 }
 
-// askReplicas returns the first view that a node gives. Otherwise it returns the nodes of older releases, unless
-// a newer node has a replica that may answer later.
-func (t *taking) askReplicas(ctx context.Context) (_ *grouppb.TakeSnapshotResponse, old []string) {
+// askReplicas returns the first view that a node gives, or nil.
+func (t *taking) askReplicas(ctx context.Context) *grouppb.TakeSnapshotResponse {
 	others := append([]id.Node{t.env.Node}, t.env.Sources(t.Structure, id.Node{}, t.hints)...)
 	others = slices.DeleteFunc(others, func(node id.Node) bool { return node == t.informant })
-	hasNewer := false
 	for _, node := range append([]id.Node{t.informant}, others...) {
 		view := new(grouppb.TakeSnapshotResponse)
 		err := t.env.Ask(ctx, node, wire.MethodTakeSnapshot, &grouppb.TakeSnapshotRequest{Structure: t.Structure[:]}, view)
-		switch t.noteAnswer(node, err); {
-		case err == nil:
+		if t.noteAnswer(node, err); err == nil {
 			t.informant = node
-			return view, nil
-		case isOlderRelease(err):
-			old = append(old, node.String())
-		case errors.Is(err, wire.ErrRefused) || errors.Is(err, api.ErrNotLeader):
-			hasNewer = true
+			return view
 		}
 	}
-	if hasNewer {
-		return nil, nil
-	}
-	return nil, old
+	return nil
 }
 
 // follow sets the goal by the first view, and checks that later ones are of the same incarnation.
@@ -228,10 +213,4 @@ func (t *taking) isAway(node id.Node) bool {
 func isUnanswered(err error) bool {
 	_, unanswered := errors.AsType[hostenv.CallError](err)
 	return unanswered
-}
-
-// isOlderRelease reports whether a node lacks MethodTakeSnapshot. A node that has it gives every error one of these kinds.
-func isOlderRelease(err error) bool {
-	hasKind := errors.Is(err, wire.ErrRefused) || errors.Is(err, api.ErrNotLeader) || errors.Is(err, api.ErrUnknownGroup)
-	return err != nil && !isUnanswered(err) && !hasKind
 }

@@ -2,7 +2,6 @@ package takesnapshot
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 
@@ -10,8 +9,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
-	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 func TestFirstViewSetsTheGoal(t *testing.T) {
@@ -57,8 +54,6 @@ func TestErrorOfRefusals(t *testing.T) {
 		{nil, fault.ErrNoSnapshot, true},
 		{[]refusalKind{ended, unavailable}, fault.ErrNoSnapshot, true},
 		{[]refusalKind{ended, declined}, fault.ErrNoSnapshot, false},
-		{[]refusalKind{olderRelease, declined}, fault.ErrNoSnapshot, false},
-		{[]refusalKind{olderRelease, ended}, api.ErrUpgradeRequired, false},
 		{make([]refusalKind, 100*maxListed), fault.ErrNoSnapshot, false},
 	} {
 		var call taking
@@ -68,21 +63,6 @@ func TestErrorOfRefusals(t *testing.T) {
 		err := call.explainRefusals()
 		if !errors.Is(err, test.want) || errors.Is(err, fault.ErrNoSubscriber) != test.noSubscriber || strings.Count(err.Error(), "why") > maxListed {
 			t.Errorf("%.5v: %.300v", test.kinds, err)
-		}
-	}
-}
-
-func TestOnlyAnUntypedAnswerMarksAnOlderRelease(t *testing.T) {
-	for sent, want := range map[error]bool{
-		errors.New("method 22"):                                    true,
-		fmt.Errorf("%w: %w", wire.ErrRefused, api.ErrBusy):         false,
-		fmt.Errorf("%w: %w", wire.ErrRefused, wire.ErrGone):        false,
-		fmt.Errorf("%w: %w", wire.ErrRefused, api.ErrUnknownGroup): false,
-		fmt.Errorf("%w: %w", wire.ErrRefused, &wire.NotLeader{}):   false,
-	} {
-		received := wire.DecodeAnswer(id.Node{1}, grouplog.Marshal(new(wire.AnswerFor(sent))), nil)
-		if isOlderRelease(received) != want {
-			t.Errorf("%q marks an older release: %t", received, !want)
 		}
 	}
 }

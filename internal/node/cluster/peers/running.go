@@ -2,11 +2,9 @@ package peers
 
 import (
 	"context"
-	"errors"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
-	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 // Running begins to check whether a node runs, for an operation that is safe only if the node is lost. The returned
@@ -23,7 +21,7 @@ func (v *View) Running(ctx context.Context, node id.Node) (despite func(error) b
 	}
 	return func(err error) bool {
 		rejects := rpc.IsRejection(err) && !rpc.IsOtherProtocol(err)
-		if rejects || errors.Is(err, transport.ErrNewerVersion) || errors.Is(err, transport.ErrStaleIncarnation) {
+		if rejects || rpc.IsOtherProcess(err) {
 			return true
 		}
 		select {

@@ -1,0 +1,74 @@
+package transport
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"io"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+)
+
+// recordOf returns a record as a release with that minor version writes it.
+func recordOf(minor byte, kind recordKind, body []byte) []byte {
+	b := appendRecord(nil, kind, body)
+	b = b[:len(b)-crc32.Size]
+	b[5] = minor
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
+func TestOlderDialerIsRefused(t *testing.T) {
+	t.Parallel()
+	h := hello{cluster: clusterID(1), from: nodeID(2), target: nodeID(1), incarnation: 1, purpose: purposeCalls}
+	for minor, isRefused := range map[byte]bool{1: true, 3: true, 4: false} {
+		synctest.Test(t, func(t *testing.T) {
+			c, events := memCluster(t, newMemNetwork()), newRecorder()
+			var log bytes.Buffer
+			cfg := c.config(1, events)
+			cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			a := c.start(cfg)
+			conn := rawDial(t, a, c.network(nodeID(2)))
+			if _, err := conn.Write(recordOf(minor, recordHello, h.append(nil))); err != nil {
+				t.Fatal(err)
+			}
+			if !isRefused {
+				if r, err := readRecord(conn); err != nil || r.kind != recordWelcome {
+					t.Errorf("version 1.%d gets a record of kind %d: %v", minor, r.kind, err)
+				}
+				return
+			}
+			if answer, err := io.ReadAll(conn); string(answer) != "CPYC\x02\x00" {
+				t.Errorf("version 1.%d gets the answer %q: %v", minor, answer, err)
+			}
+			if closeTransport(t, a); !strings.Contains(log.String(), OlderVersionRemedy) || len(events.events) > 0 {
+				t.Errorf("version 1.%d causes %d events, and the log %q", minor, len(events.events), &log)
+			}
+		})
+	}
+}
+
+func TestOlderListenerIsRefused(t *testing.T) {
+	t.Parallel()
+	w := welcome{cluster: clusterID(1), node: nodeID(2), incarnation: 1}
+	notReady := refusal{code: refusalCode(ErrNotReady), node: nodeID(2)}
+	for name, test := range map[string]struct {
+		key, answer []byte
+	}{
+		"a welcome":   {nil, recordOf(3, recordWelcome, w.append(nil))},
+		"a refusal":   {nil, recordOf(3, recordRefuse, notReady.append(nil))},
+		"a challenge": {[]byte("0123456789abcdef"), recordOf(3, recordChallenge, make([]byte, nonceSize))},
+	} {
+		me := identity{cluster: clusterID(1), node: nodeID(1), key: test.key, clearText: true}
+		listener := &script{Reader: bytes.NewReader(test.answer)}
+		_, err := me.dialHandshake(listener, nodeID(2), purposeCalls, 0)
+		if !errors.Is(err, ErrOlderVersion) || !isRejection(err) || !strings.Contains(err.Error(), OlderVersionRemedy) {
+			t.Errorf("%s: %v", name, err)
+		}
+		if sent := bytes.Count(listener.said.Bytes(), []byte(recordMagic)); sent != 1 {
+			t.Errorf("%s: the dialer has sent %d records, want only its hello", name, sent)
+		}
+	}
+}
