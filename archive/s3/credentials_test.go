@@ -5,7 +5,6 @@ import (
 	"io/fs"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -52,8 +51,8 @@ func TestProfileIsUsedOrRefusedByName(t *testing.T) {
 		"other agent":    {"role_arn = r\ncredential_source = Ec2InstanceMetadata", "", "AWS_EC2_METADATA_DISABLED"},
 		"half":           {"aws_secret_access_key = " + secret, "", "partial credentials"},
 	} {
-		runWithEitherChain(t, name, func(t *testing.T, retryMode string) {
-			aws := newCloud(t, retryMode, withAgent, baseKeys, "~/token=t", "AWS_PROFILE=backups", "~/.aws/config=[profile backups]\n"+c.profile+"\n")
+		t.Run(name, func(t *testing.T) {
+			aws := newCloud(t, withAgent, baseKeys, "~/token=t", "AWS_PROFILE=backups", "~/.aws/config=[profile backups]\n"+c.profile+"\n")
 			err := aws.open(Config{}).Create(t.Context(), "x", nil)
 			if got := aws.seen(); got != c.requests {
 				t.Errorf("the requests are %q, want %q", got, c.requests)
@@ -97,8 +96,8 @@ func TestLeftoversAreIgnored(t *testing.T) {
 		"web identity":                  {append(webIdentity, config+"=~/typo"), toSTS + ", " + toBucket + "r"},
 		"dual stack beside an endpoint": {append(webIdentity, "AWS_USE_DUALSTACK_ENDPOINT=true", "AWS_ENDPOINT_URL=https://all.test"), "POST all.test, PUT all.test r"},
 	} {
-		runWithEitherChain(t, name, func(t *testing.T, retryMode string) {
-			aws := newCloud(t, append([]string{retryMode, withAgent}, c.settings...)...)
+		t.Run(name, func(t *testing.T) {
+			aws := newCloud(t, append([]string{withAgent}, c.settings...)...)
 			err := aws.open(Config{}).Create(t.Context(), "x", nil)
 			if got := aws.seen(); err != nil || got != c.requests {
 				t.Errorf("the requests are %q, want %q: %v", got, c.requests, err)
@@ -117,21 +116,6 @@ func TestWebIdentityNeedsNoRegion(t *testing.T) {
 		if got := aws.seen(); err != nil || got != want {
 			t.Errorf("the requests are %q, want %q: %v", got, want, err)
 		}
-	}
-}
-
-func TestCredentialProcess(t *testing.T) {
-	echo, err := exec.LookPath("echo")
-	if err != nil {
-		t.Skip("this system has no echo")
-	}
-	aws := newCloud(t, "~/.aws/config=[default]\ncredential_process = echo "+secret)
-	expectPassing(t, aws.open(Config{}).Create(t.Context(), "x", nil), "credential_process")
-
-	aws.set("PATH=~/no-shell", "~/.aws/config=[default]\ncredential_process = "+echo+` {"Version":1,"AccessKeyId":"process","SecretAccessKey":"s"}`)
-	err = aws.open(Config{}).Create(t.Context(), "x", nil)
-	if got := aws.seen(); err != nil || got != toBucket+"process" {
-		t.Errorf("without a shell, the requests are %q: %v", got, err)
 	}
 }
 

@@ -13,7 +13,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/config"
-	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 )
 
 // settings are the AWS variables and the chosen profile, as the SDK reads them.
@@ -24,8 +23,6 @@ type settings struct {
 	hasProfile bool
 	// lostEndpoint is the SDK's objection to an invalid profile, if the files may give it an endpoint.
 	lostEndpoint string
-	// invalidVariable is the SDK's objection to an AWS variable.
-	invalidVariable string
 }
 
 // readSettings sends no request. It ignores errors: a store with fixed keys works despite them unless they hide its
@@ -33,16 +30,8 @@ type settings struct {
 func readSettings() (s settings) {
 	var err error
 	if s.env, err = config.NewEnvConfig(); err != nil { // it stops at the first invalid variable, and reads these late
-		s.invalidVariable = err.Error()
 		s.env.BaseEndpoint = os.Getenv("AWS_ENDPOINT_URL")
 		s.env.IgnoreConfiguredEndpoints = new(isTrue("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"))
-		s.env.EC2IMDSEndpoint = os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT")
-		if isTrue("AWS_EC2_METADATA_DISABLED") {
-			s.env.EC2IMDSClientEnableState = imds.ClientDisabled
-		}
-		if isTrue("AWS_EC2_METADATA_V1_DISABLED") {
-			s.env.EC2IMDSv1Disabled = new(true)
-		}
 		if isTrue("AWS_USE_DUALSTACK_ENDPOINT") {
 			s.env.UseDualStackEndpoint = aws.DualStackEndpointStateEnabled
 		}
@@ -69,15 +58,23 @@ func readSettings() (s settings) {
 func isTrue(variable string) bool { return strings.EqualFold(os.Getenv(variable), "true") }
 
 func (s settings) loadProfile(configFiles, credentialsFiles []string) (config.SharedConfig, error) {
-	profile, err := withAdaptedFiles(configFiles, credentialsFiles, func(configFiles, credentialsFiles []string) (config.SharedConfig, error) {
-		return config.LoadSharedConfigProfile(context.Background(), s.profileName(), func(o *config.LoadSharedConfigOptions) {
-			o.ConfigFiles, o.CredentialsFiles = configFiles, credentialsFiles
-		})
-	})
-	for p := &profile; p != nil; p = p.Source {
-		p.Credentials.Source = "" // it may name a pipe, whose path must not count as a change of the settings
+	if err := checkByteOrderMarks(slices.Concat(configFiles, credentialsFiles)); err != nil {
+		return config.SharedConfig{}, err
 	}
-	return profile, err
+	return config.LoadSharedConfigProfile(context.Background(), s.profileName(), func(o *config.LoadSharedConfigOptions) {
+		o.ConfigFiles, o.CredentialsFiles = configFiles, credentialsFiles
+	})
+}
+
+// checkByteOrderMarks refuses a file whose first profile the SDK would silently skip. Another identity would then sign.
+func checkByteOrderMarks(files []string) error {
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // the SDK has its own rules for a file that it cannot read
+		if bytes.HasPrefix(text, []byte("\ufeff")) {
+			return fmt.Errorf("save the file %q as UTF-8 without a byte order mark", file)
+		}
+	}
+	return nil
 }
 
 func (s settings) filesMentionEndpoint() bool {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
 	"github.com/aws/smithy-go"
 
@@ -30,6 +31,9 @@ type refusal struct{ error }
 func judgeSourceError(err error) error {
 	if _, ok := errors.AsType[*ssocreds.InvalidTokenError](err); ok {
 		return refusal{fmt.Errorf("%w; run aws sso login", err)}
+	}
+	if _, ok := errors.AsType[*processcreds.ProviderError](err); ok { // its text may quote the process's output, with a secret
+		return errors.New("credential_process has failed, or has not printed JSON with Version 1, AccessKeyId and SecretAccessKey; it needs sh")
 	}
 	operation, ok := errors.AsType[*smithy.OperationError](err)
 	if !ok || (operation.ServiceID != "STS" && operation.ServiceID != "SSO") {

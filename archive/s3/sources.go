@@ -103,7 +103,7 @@ func (s *sources) askSDK(ctx context.Context, set settings, hasValidKeys bool) (
 	case slices.Contains(chain, aws.CredentialSourceEnvVarsSTSWebIDToken):
 		source = "AWS_WEB_IDENTITY_TOKEN_FILE"
 	}
-	keys, err := replaceProcess(provider, set).Retrieve(ctx)
+	keys, err := provider.Retrieve(ctx)
 	if err == nil && !keys.HasKeys() {
 		err = errors.New("its answer has no keys")
 	}
@@ -122,22 +122,19 @@ func sourcesOf(provider aws.CredentialsProvider) []aws.CredentialSource {
 	return nil
 }
 
-// chooseProvider has the SDK choose the source of the keys, if it accepts the environment.
+// chooseProvider has the SDK choose the source of the keys.
 func (s *sources) chooseProvider(ctx context.Context, set settings) (aws.CredentialsProvider, error) {
 	options, err := s.loadOptions(set)
 	if err != nil {
 		return nil, err
 	}
-	if set.invalidVariable != "" {
-		return providerChain{set, options}.choose()
+	options.SharedConfigFiles, options.SharedCredentialsFiles = set.files()
+	if err := checkByteOrderMarks(slices.Concat(set.files())); err != nil {
+		return nil, err
 	}
-	configFiles, credentialsFiles := set.files()
-	sdk, err := withAdaptedFiles(configFiles, credentialsFiles, func(configFiles, credentialsFiles []string) (aws.Config, error) {
-		return config.LoadDefaultConfig(ctx, func(o *config.LoadOptions) error {
-			*o = options
-			o.SharedConfigFiles, o.SharedCredentialsFiles = configFiles, credentialsFiles
-			return nil
-		})
+	sdk, err := config.LoadDefaultConfig(ctx, func(o *config.LoadOptions) error {
+		*o = options
+		return nil
 	})
 	return sdk.Credentials, err
 }
@@ -176,7 +173,6 @@ func adaptSTS(o *config.LoadOptions, set settings) error {
 	}
 	adapt := func(client *sts.Client) *sts.Client {
 		return sts.New(client.Options(), func(o *sts.Options) {
-			o.Credentials = replaceProcess(o.Credentials, set)
 			if given != "" {
 				o.BaseEndpoint = new(endpoint.String())
 				o.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateDisabled // the SDK refuses both beside an endpoint

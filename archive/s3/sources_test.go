@@ -7,13 +7,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
 )
 
-// runWithEitherChain runs a test with a setting that the SDK accepts, and with one that leaves the choice to providerChain.
-func runWithEitherChain(t *testing.T, name string, test func(t *testing.T, retryMode string)) {
-	for _, mode := range []string{"standard", "legacy"} {
-		t.Run(name+" "+mode, func(t *testing.T) { test(t, "AWS_RETRY_MODE="+mode) })
-	}
-}
-
 func TestRoleSettingsReachSTS(t *testing.T) {
 	for name, c := range map[string]struct{ profile, signer, form string }{
 		"role":         {"source_profile = base\nexternal_id = e\nduration_seconds = 7200", " base", "e n 7200"},
@@ -21,8 +14,8 @@ func TestRoleSettingsReachSTS(t *testing.T) {
 		"no duration":  {"source_profile = base", " base", " n 3600"},
 		"web identity": {"web_identity_token_file = ~/token\nduration_seconds = 7200", "", " n 7200"},
 	} {
-		runWithEitherChain(t, name, func(t *testing.T, retryMode string) {
-			aws := newCloud(t, retryMode, baseKeys, "~/token=t", "~/.aws/config=[default]\nrole_arn = r\nrole_session_name = n\n"+c.profile)
+		t.Run(name, func(t *testing.T) {
+			aws := newCloud(t, baseKeys, "~/token=t", "~/.aws/config=[default]\nrole_arn = r\nrole_session_name = n\n"+c.profile)
 			var got string
 			aws.intercept(func(r *http.Request) (*answer, error) {
 				if r.Method == http.MethodPost {
@@ -41,8 +34,8 @@ func TestRoleSettingsReachSTS(t *testing.T) {
 func TestCachedLogin(t *testing.T) {
 	const portal = "sso_region = eu-north-1\nsso_start_url = https://sso.test"
 	for cacheKey, profile := range map[string]string{"https://sso.test": portal, "here": "sso_session = here\n[sso-session here]\n" + portal} {
-		runWithEitherChain(t, cacheKey, func(t *testing.T, retryMode string) {
-			aws := newCloud(t, retryMode, "~/.aws/config=[default]\nsso_role_name = r\nsso_account_id = 1\n"+profile)
+		t.Run(cacheKey, func(t *testing.T) {
+			aws := newCloud(t, "~/.aws/config=[default]\nsso_role_name = r\nsso_account_id = 1\n"+profile)
 			cache, err := ssocreds.StandardCachedTokenFilepath(cacheKey)
 			aws.must(err)
 			aws.set(cache + `={"accessToken":"t","expiresAt":"2199-01-01T00:00:00Z"}`)
@@ -58,20 +51,18 @@ func TestCachedLogin(t *testing.T) {
 }
 
 func TestContainersTokenGoesOnlyToItsAgent(t *testing.T) {
-	runWithEitherChain(t, "token", func(t *testing.T, retryMode string) {
-		aws := newCloud(t, retryMode, withAgent, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=~/token", "~/token=t")
-		var got string
-		aws.intercept(func(r *http.Request) (*answer, error) {
-			if r.URL.String() == agentURL {
-				got = r.Header.Get("Authorization")
-			}
-			return nil, nil
-		})
-		aws.expectRequests("GET 127.0.0.1, " + toBucket + "agent1")
-		if got != "t" {
-			t.Errorf("the agent got the token %q", got)
+	aws := newCloud(t, withAgent, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE=~/token", "~/token=t")
+	var got string
+	aws.intercept(func(r *http.Request) (*answer, error) {
+		if r.URL.String() == agentURL {
+			got = r.Header.Get("Authorization")
 		}
-		aws.set("AWS_CONTAINER_CREDENTIALS_FULL_URI=http://192.0.2.1/agent")
-		aws.expectRefusal("loopback")
+		return nil, nil
 	})
+	aws.expectRequests("GET 127.0.0.1, " + toBucket + "agent1")
+	if got != "t" {
+		t.Errorf("the agent got the token %q", got)
+	}
+	aws.set("AWS_CONTAINER_CREDENTIALS_FULL_URI=http://192.0.2.1/agent")
+	aws.expectRefusal("loopback")
 }
