@@ -67,10 +67,10 @@ func (p Platform) goBuild(ctx context.Context, dir, program string, flags ...str
 	return runIn(dir, cmd)
 }
 
-// IsCopyCat reports whether a system's name, or the path that Build has returned for it, is that of CopyCat or a release.
+// IsCopyCat reports whether a system's name, or the path that Build has returned for it, is that of CopyCat or its last release.
 func IsCopyCat(system string) bool {
 	name := filepath.Base(system)
-	return name == copycat || slices.Contains(releases, name)
+	return name == copycat || name == lastRelease
 }
 
 // Build makes a system's program, from the source tree that the current directory is in, and returns its path.
@@ -92,7 +92,7 @@ func Build(ctx context.Context, into, system string, target Platform) (string, e
 func build(ctx context.Context, root, into, system string, target Platform) (program string, err error) {
 	program = filepath.Join(into, system)
 	switch {
-	case slices.Contains(releases, system):
+	case system == lastRelease:
 		err = buildRelease(ctx, root, system, program, target)
 	case system == copycat:
 		err = target.goBuild(ctx, filepath.Join(root, "bench"), program)

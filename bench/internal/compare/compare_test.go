@@ -121,18 +121,6 @@ func TestRunsOfProcesses(t *testing.T) {
 	}
 }
 
-func TestOnlyReleasesGetTheirFlags(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	r := &runner{self: fake(t, dir, "bench", 1), dir: t.TempDir(), scratch: t.TempDir(), stderr: t.Output()}
-	p := preset{command: "wan", releaseFlags: []string{"-ops", "7"}, entrants: []entrant{ours, plain(lastRelease)}}
-	mustMeasure(t, r, &p, []string{copycat, lastRelease}, 1, 2, 1)
-	_, got := calls(t, dir)
-	if own, release, _ := strings.Cut(got, "\n"); strings.Contains(own, "-ops") || !strings.Contains(release, "-ops 7") {
-		t.Errorf("ran\n%s", got)
-	}
-}
-
 func TestAmong(t *testing.T) {
 	t.Parallel()
 	p := preset{entrants: []entrant{ours, plain(etcd), natsAcked}}
@@ -337,34 +325,29 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-// The working tree's harness must still fit each release.
+// The working tree's harness must still fit the last release.
 func TestReleasesRun(t *testing.T) {
 	long.Only(t)
 	root, err := source(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, release := range long.Releases("0.1") {
-		commit := release.Short
-		if err := runTool(t.Context(), root, "git", "cat-file", "-e", commit); err != nil {
-			t.Skipf("the git history lacks %s: %v", commit, err)
-		}
-		program, err := build(t.Context(), root, t.TempDir(), commit, Platform{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		r := &runner{programs: map[string]string{commit: program}, dir: t.TempDir(), scratch: t.TempDir(), stderr: t.Output()}
-		c := mustMeasure(t, r, &preset{flags: outstanding(8, "-blocking"), entrants: []entrant{plain(commit)}}, systems, 2, 0, 1)
-		if errs := failures(&c); len(errs) > 0 || c.Contenders[0].Runs[0].Ops == 0 {
-			t.Errorf("%s measured nothing: %v", commit, errs)
-		}
-		if HasOldDriver(commit) {
-			continue
-		}
-		c = mustMeasure(t, r, &preset{flags: outstanding(8, "-proposers", "all", "-call", "put"), entrants: []entrant{plain(commit)}}, systems, 2, 0, 1)
-		if errs := failures(&c); len(errs) > 0 || c.Contenders[0].Runs[0].Ops == 0 {
-			t.Errorf("%s measured no calls of a map: %v", commit, errs)
-		}
+	commit := lastRelease
+	if err := runTool(t.Context(), root, "git", "cat-file", "-e", commit); err != nil {
+		t.Skipf("the git history lacks %s: %v", commit, err)
+	}
+	program, err := build(t.Context(), root, t.TempDir(), commit, Platform{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := &runner{programs: map[string]string{commit: program}, dir: t.TempDir(), scratch: t.TempDir(), stderr: t.Output()}
+	c := mustMeasure(t, r, &preset{flags: outstanding(8, "-blocking"), entrants: []entrant{plain(commit)}}, systems, 2, 0, 1)
+	if errs := failures(&c); len(errs) > 0 || c.Contenders[0].Runs[0].Ops == 0 {
+		t.Errorf("%s measured nothing: %v", commit, errs)
+	}
+	c = mustMeasure(t, r, &preset{flags: outstanding(8, "-proposers", "all", "-call", "put"), entrants: []entrant{plain(commit)}}, systems, 2, 0, 1)
+	if errs := failures(&c); len(errs) > 0 || c.Contenders[0].Runs[0].Ops == 0 {
+		t.Errorf("%s measured no calls of a map: %v", commit, errs)
 	}
 }
 

@@ -16,7 +16,6 @@ func extras(o *options) []scenario {
 		{name: "few-release", cases: againstLastRelease(fewCallers()), seconds: 2, warmup: 1.5, about: "The cases of few-callers against the last release."},
 		{name: "costs", cases: costsAgainstLastRelease(), seconds: 3, warmup: 4, about: "Sparse writes, disk use under load and the large map against the last release, on three nodes in one process."},
 		{name: "wan-release", cases: againstLastRelease(slices.Concat(wanCosts(), wanLeaders(), wanTCP(), wanLoss())), seconds: 12, warmup: 4, about: "The cases of wan-costs, wan-leaders, wan-tcp and wan-loss against the last release."},
-		{name: "release", cases: againstFirstRelease(), seconds: 3, warmup: 1.5, about: "This build against the first release, under the same load generator. Each node is a process unless stated."},
 		{name: "lan", cases: lan(), seconds: 5, warmup: 5, about: "Three nodes in one process; all three subscribe and apply."},
 		{name: "shards", cases: manyGroups(dragonboatCrowded), seconds: 6, warmup: 3, about: "The scenario groups against dragonboat, which has a group for each structure too, with Pebble, queues of 16 and ticks of 1 s. On two cores its runs exceed their time limit."},
 		{name: "recovery", cases: recovery(o), seconds: 1, warmup: 5, about: "All nodes are closed and opened again, in one process. The peers read from the page cache, and CopyCat reads its log from the disk."},
@@ -63,15 +62,6 @@ func againstLastRelease(rows []preset) []preset {
 func costsAgainstLastRelease() []preset {
 	last := plain(lastRelease)
 	return []preset{sparseWrites(last), steadyDisk(last), largeMap(last)}
-}
-
-func againstFirstRelease() []preset {
-	both := []entrant{ours, plain(firstRelease)}
-	return []preset{
-		{name: "channels, 4,096 outstanding", command: "cluster", flags: outstanding(4096), entrants: both},
-		{name: "pipelined, 4,096 outstanding, one process", flags: outstanding(4096), entrants: both},
-		{name: "blocking, 64 structures, 4,096 callers", command: "cluster", flags: outstanding(4096, "-blocking", "-structures", "64"), entrants: both},
-	}
 }
 
 func lan() []preset {

@@ -36,7 +36,7 @@ type options struct {
 	logBytes, snapshotBytes int64
 }
 
-const usage = `bench compare runs CopyCat beside its peers or its releases, and reports medians,
+const usage = `bench compare runs CopyCat beside its peers or its last release, and reports medians,
 their range, and ratios between runs of the same round.
 
 It needs the go command and this source tree, from which it builds each system.

@@ -10,18 +10,18 @@ import (
 func TestNamedSystemsAndScenariosRun(t *testing.T) {
 	t.Parallel()
 	for line, runs := range map[string]int{
-		"-scenario headline -match follower":                              3,
-		"-scenario headline -systems copycat,nats":                        10,
-		"-scenario headline -systems dragonboat":                          5,
-		"-scenario wan-costs -match overwrites":                           2,
-		"-scenario wan-costs -match overwrites -systems etcd,ded5c97d":    2,
-		"-scenario wan-costs -match subscribers -systems nats,dragonboat": 1,
-		"-scenario wan-costs -match restart":                              2,
-		"-scenario wan-costs,wan-leaders -match restart":                  2,
-		"-scenario wan-tcp -match lost -systems copycat,ded5c97d":         2,
-		"-scenario wan-large":                                             4,
-		"-scenario wan-large -systems copycat,fdbf00a9,etcd":              4,
-		"-scenario check -systems copycat,nats":                           5,
+		"-scenario headline -match follower":                                 3,
+		"-scenario headline -systems copycat,nats":                           10,
+		"-scenario headline -systems dragonboat":                             5,
+		"-scenario wan-costs -match overwrites":                              2,
+		"-scenario wan-costs -match overwrites -systems etcd," + lastRelease: 2,
+		"-scenario wan-costs -match subscribers -systems nats,dragonboat":    1,
+		"-scenario wan-costs -match restart":                                 2,
+		"-scenario wan-costs,wan-leaders -match restart":                     2,
+		"-scenario wan-tcp -match lost -systems copycat," + lastRelease:      2,
+		"-scenario wan-large":                                                4,
+		"-scenario wan-large -systems copycat,etcd," + lastRelease:           4,
+		"-scenario check -systems copycat,nats":                              5,
 	} {
 		o, _, done := parse(strings.Fields("-rounds 1 "+line), t.Output())
 		if done {

@@ -103,9 +103,6 @@ func (r *runner) measure(ctx context.Context, p *preset, systems []string, secon
 			if p.peerWarmup > 0 && !IsCopyCat(system) {
 				caseFlags = flags(min(warmup, p.peerWarmup))
 			}
-			if slices.Contains(releases, system) {
-				caseFlags = slices.Concat(caseFlags, p.releaseFlags)
-			}
 			command := strings.Join(slices.Concat([]string{system}, strings.Fields(p.command), caseFlags, k.Flags), " ")
 			key := runKey{Case: p.name, System: system, Command: command, Dir: r.dir, Round: round + 1}
 			t := &turn{key: key, number: r.done, rounds: rounds, contender: k, limit: limit, pinned: p.pinned}

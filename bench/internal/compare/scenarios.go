@@ -8,7 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
 
-// The systems are named after their directories in bench/peers, and releases after their commits.
+// The systems are named after their directories in bench/peers, and the last release after its commit.
 const (
 	copycat    = "copycat"
 	hashiraft  = "hashiraft" // CopyCat under its adapter for hashicorp/raft
@@ -18,7 +18,7 @@ const (
 	dragonboat = "dragonboat"
 )
 
-var systems = slices.Concat([]string{copycat, hashiraft, hashicorp, etcd, nats, dragonboat}, releases)
+var systems = []string{copycat, hashiraft, hashicorp, etcd, nats, dragonboat, lastRelease}
 
 // scenario is a named set of cases.
 type scenario struct {
@@ -42,7 +42,6 @@ type preset struct {
 	onRequest       []entrant     // they take part only if -systems names them
 	seconds, warmup float64       // 0: the scenario's
 	peerWarmup      float64       // caps the warm-up of the peers; 0: no cap
-	releaseFlags    []string      // those of the case that only the releases get
 	atOnce          int           // runs that may overlap, each on its own network; only for a case that counts bytes
 	fixed           bool          // its window is needed in full, whatever the command line says
 	structures      int           // for -most; 0: few

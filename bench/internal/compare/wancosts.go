@@ -13,12 +13,9 @@ const (
 	peerIdleWarmup = 30
 )
 
-// releaseEntrants are named as variants, so that no ratio takes a release for the best peer.
-func releaseEntrants() (all []entrant) {
-	for _, commit := range recentReleases {
-		all = append(all, entrant{name: copycat + ", " + commit, system: commit})
-	}
-	return all
+// releaseEntrants has the last release. It is named as a variant, so that no ratio takes it for the best peer.
+func releaseEntrants() []entrant {
+	return []entrant{{name: copycat + ", " + lastRelease, system: lastRelease}}
 }
 
 // wanRow is a case of "bench wan" beside the peers that have been best in it. The others take too long for every run.
@@ -60,9 +57,7 @@ func wanLarge() []preset {
 		p.onRequest, p.fixed = releaseEntrants(), true
 		return p
 	}
-	gigabyte := row("a state of 1 GB", "state-1gb")
-	gigabyte.releaseFlags = []string{"-ops", "128"} // up to 0.12, each snapshot must cross before the next is due
-	return []preset{row("a state of 300 MB", "state-300mb"), gigabyte}
+	return []preset{row("a state of 300 MB", "state-300mb"), row("a state of 1 GB", "state-1gb")}
 }
 
 func wanLeaders() []preset {

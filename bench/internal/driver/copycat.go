@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"reflect"
 	"sync"
 	"time"
 
@@ -151,13 +150,7 @@ func (s *settings) config(rack, dir string) (*copycat.Config, error) {
 	cfg := copycat.DefaultConfig()
 	cfg.Rack, cfg.CopyCatDataDir = rack, dir
 	cfg.SnapshotEntries, cfg.SnapshotBytes = cmp.Or(s.snapshotEntries, cfg.SnapshotEntries), cmp.Or(s.snapshotBytes, cfg.SnapshotBytes)
-	if s.singlePort {
-		field := reflect.ValueOf(cfg).Elem().FieldByName("SinglePort") // this file is also built with earlier releases
-		if !field.IsValid() {
-			return nil, errors.New("single-port: this release has none")
-		}
-		field.SetBool(true)
-	}
+	cfg.SinglePort = s.singlePort
 	if s.logLevel != "" {
 		var least slog.Level
 		if err := least.UnmarshalText([]byte(s.logLevel)); err != nil {

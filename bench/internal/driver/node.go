@@ -146,7 +146,7 @@ func (s *settings) startAt(place *remote.Place) (copycat.CopyCat, error) {
 		if cfg.TLS, err = place.Credentials.TLS(); err != nil {
 			return nil, err
 		}
-	} else if insecure := reflect.ValueOf(cfg).Elem().FieldByName("Insecure"); insecure.IsValid() { // earlier releases lack it
+	} else if insecure := reflect.ValueOf(cfg).Elem().FieldByName("Insecure"); insecure.IsValid() { // release 0.13 lacks it
 		insecure.SetBool(true) // only the emulated network, which has no way out, runs without credentials
 	}
 	return s.newNode(cfg)

@@ -179,7 +179,6 @@ const (
 	errShaped      skipError = "it needs a link with a set delay, rate or loss, and a host's network is never changed"
 	errCut         skipError = "it needs a link that can be cut, and a host's network is never changed"
 	errCounted     skipError = "it counts bytes on the emulated line, which real hosts lack"
-	errOldDriver   skipError = "this release's driver cannot choose the first leader"
 	errAllVote     skipError = "it needs a node without a vote in each data center"
 	errUnprotected skipError = "this system's driver has no TLS, which -secure asks for"
 	errTwoSites    skipError = "it needs three data centers"

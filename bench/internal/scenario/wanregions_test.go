@@ -14,6 +14,8 @@ import (
 	"github.com/copycat-replication/copycat/bench/internal/report"
 	"github.com/copycat-replication/copycat/bench/internal/wan"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+
+	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 const fiveRegions = "virginia,ohio,oregon,ireland,tokyo"
@@ -50,12 +52,13 @@ func TestRegionsHaveTheirRoundTrips(t *testing.T) {
 
 func TestRegionsChooseSystemsAndCases(t *testing.T) {
 	t.Parallel()
+	last := released.Last().Short
 	for flags, want := range map[string][]string{
-		"":                 {"copycat listed", "copycat default", "etcd default"},
-		"-case listed":     {"copycat listed", "etcd default"},
-		"-system copycat":  {"copycat listed", "copycat default"},
-		"-system etcd":     {"etcd default"},
-		"-system a8eed9d1": {"a8eed9d1 listed", "a8eed9d1 default"},
+		"":                {"copycat listed", "copycat default", "etcd default"},
+		"-case listed":    {"copycat listed", "etcd default"},
+		"-system copycat": {"copycat listed", "copycat default"},
+		"-system etcd":    {"etcd default"},
+		"-system " + last: {last + " listed", last + " default"},
 	} {
 		var got []string
 		for o := mustParse(t, "-regions "+fiveRegions+" "+flags); o != nil; {

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/copycat-replication/copycat/bench/internal/compare"
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/measure"
 	"github.com/copycat-replication/copycat/bench/internal/remote"
@@ -107,8 +106,6 @@ func (c *wanCase) nodeFlags() []string {
 func (r *wanRun) launch(ctx context.Context) (*process, error) {
 	place, sites := remote.Place{Nodes: r.bed.nodes, Credentials: r.bed.credentials}, r.bed.layout
 	switch {
-	case r.cost == farLeader && compare.HasOldDriver(r.o.system.name):
-		return nil, errOldDriver
 	case r.cost == farLeader:
 		place.FirstLeader = sites[2].name
 	case r.cost == restarts:
