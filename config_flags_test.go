@@ -145,7 +145,7 @@ func TestMalformedFlags(t *testing.T) {
 		"-other-cluster-keys: number 2":               {"-other-cluster-keys", flagKey + "," + flagKey + "00"},
 		"-cluster-key-file: the cluster key has 0":    {"-cluster-key-file", fileHolding(t, "\n")},
 		"-cluster-key-file: no such file":             {"-cluster-key-file", flagKey},
-		"UTF-16":                                      {"-cluster-key-file", fileHolding(t, "\xff\xfea\x00a")},
+		"is binary":                                   {"-cluster-key-file", fileHolding(t, "\xff\xfea\x00a")},
 		"larger than":                                 {"-cluster-key-file", fileHolding(t, strings.Repeat(flagKey, 1<<16))},
 		"-cluster-key and -cluster-key-file are both": {"-cluster-key", flagKey, "-cluster-key-file", "x"},
 		"-tls-key: expected a path":                   {"-tls-key", "-----BEGIN PRIVATE KEY-----\n" + flagKey},

@@ -4,11 +4,12 @@ package usertext
 import (
 	"bytes"
 	"crypto/x509"
-	"encoding/binary"
 	"errors"
 	"strings"
 	"unicode"
-	"unicode/utf16"
+
+	encoding "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // normal drops byte order marks, of which concatenated files have several, and undoes what editors and web pages do.
@@ -16,30 +17,11 @@ var normal = strings.NewReplacer("\ufeff", "", "\r\n", "\n", "\r", "\n", "\u00a0
 
 // Decode returns a file's content as UTF-8 with line feeds. If it is no text, the error says what it is.
 func Decode(content []byte) (string, error) {
-	if order := utf16Order(content); order != nil {
-		if len(content)%2 != 0 || bytes.HasPrefix(content, []byte("\xff\xfe\x00\x00")) {
-			return "", errors.New("the file is UTF-32, or damaged UTF-16; save it as UTF-8")
-		}
-		units := make([]uint16, len(content)/2)
-		for i := range units {
-			units[i] = order.Uint16(content[2*i:])
-		}
-		content = []byte(string(utf16.Decode(units)))
-	} else if what := Format(content); what != "" {
+	text, _, err := transform.Bytes(encoding.BOMOverride(transform.Nop), content) // Windows PowerShell's > writes UTF-16
+	if what := Format(text); what != "" {
 		return "", errors.New("the file is " + what)
 	}
-	return strings.TrimSuffix(normal.Replace(string(content)), "\x1a"), nil // DOS tools end a file with Ctrl-Z
-}
-
-// utf16Order recognizes a byte order mark, or two ASCII characters. Windows PowerShell's > writes UTF-16.
-func utf16Order(b []byte) binary.ByteOrder {
-	switch {
-	case bytes.HasPrefix(b, []byte("\xff\xfe")), len(b) >= 4 && b[0] != 0 && b[1] == 0 && b[2] != 0 && b[3] == 0:
-		return binary.LittleEndian
-	case bytes.HasPrefix(b, []byte("\xfe\xff")), len(b) >= 4 && b[0] == 0 && b[1] != 0 && b[2] == 0 && b[3] != 0:
-		return binary.BigEndian
-	}
-	return nil
+	return strings.TrimSuffix(normal.Replace(string(text)), "\x1a"), err // DOS tools end a file with Ctrl-Z
 }
 
 // formats are recognized by at most their first 8 bytes.
