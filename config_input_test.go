@@ -212,34 +212,32 @@ func memberDir(t *testing.T, name string) string {
 	return dir
 }
 
-func TestAmbiguousValuesNeverChangeSilently(t *testing.T) {
+func TestAmbiguousValuesAreRefusedWithBothMeanings(t *testing.T) {
 	t.Parallel()
-	asBase64, err := ParseClusterKey(flagKey + "=") // which the message recommends
-	if err != nil {
-		t.Fatal(err)
+	if asBase64, err := ParseClusterKey(flagKey + "="); err != nil || len(asBase64) != 24 { // which the message recommends
+		t.Fatalf("got %d bytes: %v", len(asBase64), err)
 	}
-	for content, kept := range map[string]func(c *Config, own int) bool{
-		"port: 011000":           func(c *Config, _ int) bool { return c.CopyCatPort == 4608 },
-		"capacity: 010":          func(c *Config, _ int) bool { return c.Capacity == 8 },
-		"own: 010":               func(_ *Config, own int) bool { return own == 8 },
-		"snapshot-bytes: 64.000": func(c *Config, _ int) bool { return c.SnapshotBytes == 64 },
-		"dc: !ENV SITE":          func(c *Config, _ int) bool { return c.DataCenter == "SITE" },
-		"cluster-key-file: " + fileHolding(t, flagKey[:16]+"\n"+flagKey[16:]+"\n"): func(c *Config, _ int) bool { return len(asBase64) == 24 && slices.Equal(c.ClusterKey, asBase64) },
+	for content, want := range map[string]string{
+		"port: 011000":           "write 11000, or 4608",
+		"capacity: 010":          "write 10, or 8",
+		"own: 010":               "write 10, or 8",
+		"snapshot-bytes: 64.000": "write 64000 or 64",
+		"dc: !ENV SITE":          "remove the tag",
+		"cluster-key-file: " + fileHolding(t, flagKey[:16]+"\n"+flagKey[16:]+"\n"): "append =",
 	} {
-		for dir, isNew := range map[string]bool{t.TempDir(): true, memberDir(t, "data"): false} {
+		for _, dir := range []string{t.TempDir(), memberDir(t, "data")} {
 			var fs flag.FlagSet
-			var output strings.Builder
-			fs.SetOutput(&output)
-			own, c := fs.Int("own", 0, ""), new(Config)
-			err := c.ParseFlags(&fs, []string{"-dir", dir, "-config", fileHolding(t, content)})
-			if isNew && !errors.Is(err, ErrConfig) || !isNew && (err != nil || !kept(c, *own) || !strings.Contains(output.String(), "WARN")) {
-				t.Errorf("%s, new node %t: got %v, %v, %q", content, isNew, err, c, &output)
+			fs.SetOutput(t.Output())
+			fs.Int("own", 0, "")
+			err := new(Config).ParseFlags(&fs, []string{"-dir", dir, "-config", fileHolding(t, content)})
+			if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s in %s: got %v, want %q", content, dir, err, want)
 			}
 		}
 	}
 }
 
-func TestLiteralValuesStopOnlyANewNode(t *testing.T) {
+func TestLiteralValuesAreRefused(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, c := range []Config{
 		{CopyCatDataDir: "${STATE_DIRECTORY}"}, {CopyCatDataDir: `"/var/lib/copycat"`}, {CopyCatDataDir: "data/node$N"}, {CopyCatDataDir: `%APPDATA%\copycat`},
@@ -256,10 +254,11 @@ func TestLiteralValuesStopOnlyANewNode(t *testing.T) {
 	if made, err := os.ReadDir("."); err != nil || len(made) > 0 {
 		t.Errorf("the refused nodes have left %v, %v", made, err)
 	}
-	for dir, want := range map[string]int{memberDir(t, "${STATE_DIRECTORY}"): 1, "it's 100% (new)": 0} {
-		c := (&nodeconfig.Config{CopyCatDataDir: dir, DataCenter: "'s-Hertogenbosch"}).WithDefaults()
-		if err, warnings := c.Validate(), c.CorrectInput(); err != nil || len(warnings) != want {
-			t.Errorf("%s: got %v and the warnings %v", dir, err, warnings)
-		}
+	if _, err := NewCopyCat(&Config{CopyCatDataDir: memberDir(t, "${STATE_DIRECTORY}")}); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "first move it") {
+		t.Errorf("a node with data: got %v", err)
+	}
+	c := (&nodeconfig.Config{CopyCatDataDir: "it's 100% (new)", DataCenter: "'s-Hertogenbosch"}).WithDefaults()
+	if err, warnings := c.Validate(), c.CorrectInput(); err != nil || len(warnings) > 0 {
+		t.Errorf("ordinary names: got %v and the warnings %v", err, warnings)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
@@ -28,7 +27,7 @@ const refusalRetry = 10 * time.Second
 //
 // openURL opens a location that is not a directory. Pass s3.Open, or nil to accept only directories and link no S3 code.
 //
-// The values false, off, no and none mean no archive, unless a directory of that name already holds one.
+// The values false, off, no and none mean no archive. They are refused if a directory of that name holds one.
 //
 // Call start once the node runs. Without an archive it does nothing. Otherwise it returns at once, and [Run] works in
 // the background until [copycat.CopyCat.Shutdown], which waits for the last round. A store that refuses the
@@ -62,7 +61,6 @@ type flagValues struct {
 	openURL func(string) (Store, error)
 	located bool  // -archive has a value, which may be invalid
 	store   Store // nil: no archive
-	doubt   error // the location is probably a mistake, which only a node with data accepts
 	// notice is logged for a directory with a name such as "on". That archive works, so the node starts and stays healthy.
 	notice string
 	keep   time.Duration
@@ -75,8 +73,11 @@ func (f *flagValues) parseLocation(text string) (err error) {
 		return nil
 	}
 	if usertext.IsOff(text) {
-		f.continueEarlierArchive(text)
-		return nil
+		return checkNoArchiveIn(text)
+	}
+	if what := usertext.LiteralPath(text); what != "" {
+		return fmt.Errorf("the archive's location would be taken literally, and contains %s: write the location itself, "+
+			"and move an archive that is already there", what)
 	}
 	dir, isDir := setting.Directory(text)
 	switch {
@@ -89,23 +90,19 @@ func (f *flagValues) parseLocation(text string) (err error) {
 			return err
 		}
 	}
-	if what := usertext.LiteralPath(text); what != "" {
-		f.doubt = usertext.Ambiguous("the archive's location is taken literally, and contains " + what)
-	} else if usertext.IsSwitch(text) {
+	if usertext.IsSwitch(text) {
 		f.notice = fmt.Sprintf("-archive takes a location, so %s names a directory: give a path or a URL, or write ./%[1]s if that is meant", text)
 	}
-	return f.doubt
+	return nil
 }
 
-// continueEarlierArchive keeps up an archive that an earlier release has begun in a directory with a name such as "off".
-// Someone may rely on it for restores. A new node accepts it too, because it may have replaced one of the archivers.
-func (f *flagValues) continueEarlierArchive(dir string) {
-	if _, err := os.Stat(filepath.Join(dir, idObject)); err != nil {
-		return
+// checkNoArchiveIn refuses a word such as "off" if it also names a directory with an archive, on which restores may rely.
+func checkNoArchiveIn(dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, idObject)); err == nil {
+		return fmt.Errorf("%s means no archive, but the directory ./%[1]s holds one: "+
+			"write ./%[1]s to continue it, or else start without -archive and run copycat archive -end", dir)
 	}
-	f.store = Dir(dir)
-	f.notice = fmt.Sprintf("-archive %s means no archive, but the directory ./%[1]s holds one, which is continued: "+
-		"write ./%[1]s to keep it, or else restart without -archive and run copycat archive -end", dir)
+	return nil
 }
 
 func (f *flagValues) parseKeep(text string) error {
@@ -133,11 +130,6 @@ func (f *flagValues) start(cc copycat.CopyCat) error {
 	if f.notice != "" {
 		n.Archiving().Log.Warn(f.notice)
 	}
-	if f.doubt != nil {
-		cause := fault.Config("%w", f.doubt)
-		n.WarnOfConfig(nodeconfig.Warning{Cause: cause, Remedy: "write the location that was meant in -archive, and restart the node"})
-		store = doubtfulStore{store, cause}
-	}
 	ctx, done := n.UntilShutdown(context.Background())
 	go func() {
 		defer done()
@@ -153,18 +145,4 @@ func (f *flagValues) start(cc copycat.CopyCat) error {
 		}
 	}()
 	return nil
-}
-
-// doubtfulStore continues an archive that a release has begun at a doubtful location, and begins none there.
-type doubtfulStore struct {
-	Store
-	cause error
-}
-
-func (s doubtfulStore) Read(ctx context.Context, name string) ([]byte, error) {
-	object, err := s.Store.Read(ctx, name)
-	if name == idObject && errors.Is(err, fs.ErrNotExist) {
-		return nil, s.cause
-	}
-	return object, err
 }

@@ -133,28 +133,16 @@ func TestShutdownOutlastsAHungStore(t *testing.T) {
 	})
 }
 
-func TestNodeWithDataOnlyContinuesADoubtfulArchive(t *testing.T) {
+func TestNodeWithDataRefusesADoubtfulArchive(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir() // an identity that cannot be read counts as data
+	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "node.json"), []byte("?"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	simulate(t, 1, func(t *testing.T, r *rig) {
-		r.startByFlags("-dir", dir, "-archive", "mem://archive/${STAGE}")
-		time.Sleep(15 * second)
-		if names, err := r.store.List(t.Context(), "", ""); err != nil || len(names) > 0 {
-			t.Errorf("an archive was begun: %v, %v", names, err)
-		}
-		stop := r.archiveOn(0, r.store, archive.Options{})
-		time.Sleep(3 * second)
-		stop()
-		c := r.counter(r.Node(0), "orders")
-		r.count(c, 20*second)
-		r.expect(r.Node(0), c, time.Now().Add(-3*second))
-		if got := r.warning(0, copycat.ConditionSuspectConfig); !strings.Contains(got, "nothing has expanded") {
-			t.Errorf("the warning is %q", got)
-		}
-	})
+	_, err := parseFlags(new(memstore.Store), "-dir", dir, "-archive", "mem://archive/${STAGE}")
+	if !errors.Is(err, copycat.ErrConfig) || !strings.Contains(err.Error(), "nothing has expanded") {
+		t.Errorf("got %v", err)
+	}
 }
 
 func TestRefusalOutlastsAnotherNodesArchiver(t *testing.T) {
@@ -209,7 +197,7 @@ func simulateWithLog(t *testing.T, test func(t *testing.T, r *rig, logged func(t
 }
 
 // expectHealthyArchive checks that a node which has just started by flags archives to store. A condition would fail
-// copycat status -check on a cluster that was healthy under release 0.11.
+// copycat status -check.
 func (r *rig) expectHealthyArchive(store archive.Store) {
 	r.t.Helper()
 	r.openMap(r.Node(0), "later")
@@ -223,18 +211,18 @@ func (r *rig) expectHealthyArchive(store archive.Store) {
 	}
 }
 
-func TestArchiveInADirectoryNamedOffIsContinued(t *testing.T) {
+func TestOffIsRefusedIfItNamesAnArchive(t *testing.T) {
 	t.Chdir(t.TempDir())
-	simulateWithLog(t, func(t *testing.T, r *rig, logged func(string) bool) {
+	simulate(t, 1, func(t *testing.T, r *rig) {
 		store := archive.Dir("off")
 		stop := r.archiveOn(0, store, archive.Options{})
 		time.Sleep(3 * second)
 		stop()
-		r.startByFlags("-archive", "off")
-		r.expectHealthyArchive(store)
-		if !logged("./off holds one") {
-			t.Error("the log has no warning")
+		if _, err := parseFlags(nil, "-archive", "off"); !errors.Is(err, copycat.ErrConfig) || !strings.Contains(err.Error(), "write ./off") {
+			t.Errorf("got %v", err)
 		}
+		r.startByFlags("-archive", "./off")
+		r.expectHealthyArchive(store)
 	})
 }
 

@@ -31,8 +31,6 @@ var errBareDirectory = errors.New("the directory has had an archive, and has non
 // directoryOf returns the absolute path of a store that Dir has made, or "".
 func directoryOf(store Store) string {
 	switch s := store.(type) {
-	case doubtfulStore:
-		return directoryOf(s.Store)
 	case *interruptible:
 		return directoryOf(s.store)
 	case localStore:

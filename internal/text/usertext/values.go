@@ -32,8 +32,7 @@ func Join(faults ...error) error {
 	return errors.Join(faults...)
 }
 
-// Ambiguous is the error for a value that releases have read otherwise than it was probably meant. It says how to
-// write either meaning. The parser that returns it also returns the released meaning, on which a node may run.
+// Ambiguous is the error for a value with two likely meanings. It says how to write either.
 type Ambiguous string
 
 // Error returns the text.

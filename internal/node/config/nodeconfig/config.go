@@ -173,9 +173,7 @@ func (c *Config) Validate() error {
 		n, perr := strconv.Atoi(port)
 		check(err == nil && perr == nil && host != "" && n > 0 && validPort(n), "PeersToContact: %.64q is not host:port", p)
 	}
-	if literals := c.literals(); len(literals) > 0 && !c.hasData() {
-		faults = append(faults, fmt.Errorf("%s: write the value itself", strings.Join(literals, "; ")))
-	}
+	faults = append(faults, c.literalFaults()...)
 	if len(faults) == 0 {
 		return nil
 	}

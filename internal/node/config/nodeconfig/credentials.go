@@ -10,7 +10,6 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node/config/setting"
-	"github.com/copycat-replication/copycat/internal/text/usertext"
 	"github.com/copycat-replication/copycat/security"
 )
 
@@ -26,8 +25,8 @@ func (c *Config) CredentialFiles() security.Files { return c.CredentialOrigin.Fi
 func (c *Config) LoadCredentials(f security.Files) error {
 	v := flagValues{Config: *c, files: f}
 	err := errors.Join(
-		v.parseFile("cluster key file", f.ClusterKey, v.parseKey),
-		v.parseFile("file of other cluster keys", f.OtherClusterKeys, v.parseOtherKeys),
+		parseFile("cluster key file", f.ClusterKey, v.parseKey),
+		parseFile("file of other cluster keys", f.OtherClusterKeys, v.parseOtherKeys),
 		v.loadTLS(),
 	)
 	if f == (security.Files{}) {
@@ -41,8 +40,7 @@ func (c *Config) LoadCredentials(f security.Files) error {
 	return nil
 }
 
-// parseFile accepts an ambiguous key for a node with data, which reports it when it reads the file again.
-func (v *flagValues) parseFile(what, path string, parse func(text string) error) error {
+func parseFile(what, path string, parse func(text string) error) error {
 	if path == "" {
 		return nil
 	}
@@ -50,7 +48,7 @@ func (v *flagValues) parseFile(what, path string, parse func(text string) error)
 	if err == nil {
 		err = parse(string(content))
 	}
-	if err != nil && (!usertext.IsAmbiguous(err) || !v.hasData() || rereadable(path) == "") {
+	if err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	return nil

@@ -1,7 +1,6 @@
 package nodeconfig
 
 import (
-	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -24,19 +23,13 @@ func (c *Config) RegisterFlags(fs *flag.FlagSet) (apply func() error) {
 	set := setting.Register(fs, Prefix, withSynonyms(parsed.settings()))
 	return func() error {
 		*parsed = flagValues{Config: *c}
-		ambiguous, err := set.AdoptAttached().ApplyAsReleased(os.LookupEnv)
-		if len(ambiguous) > 0 && !parsed.hasData() {
-			err = errors.Join(err, usertext.Join(ambiguous...))
-		}
+		err := set.AdoptAttached().Apply(os.LookupEnv)
 		if err := errors.Join(err, parsed.loadTLS()); err != nil {
 			return fmt.Errorf("%w: %w", fault.ErrConfig, err)
 		}
 		parsed.recordOrigin()
 		if parsed.log.given {
 			parsed.Logger = parsed.log.logger(fs.Output())
-		}
-		for _, cause := range ambiguous {
-			cmp.Or(parsed.Logger, parsed.log.logger(fs.Output())).Warn("an ambiguous setting keeps its earlier meaning, because the node has data", "cause", cause)
 		}
 		parsed.UnknownVariables = unknownVariables(fs)
 		*c = parsed.Config

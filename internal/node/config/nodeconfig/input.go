@@ -2,9 +2,7 @@ package nodeconfig
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -15,10 +13,8 @@ import (
 	"unicode"
 
 	"github.com/copycat-replication/copycat/internal/fault"
-	"github.com/copycat-replication/copycat/internal/node/config/setting"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/text/usertext"
-	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // splitPeers returns the addresses in a list that white space, commas or semicolons separate. It
@@ -70,9 +66,6 @@ func (c *Config) CorrectInput() (warnings []Warning) {
 	if p, _ := c.SecurityMode.Resolve(c.Credentials(), ""); c.SecurityMode.Posture().AcceptsPlain() && !p.AcceptsPlain() {
 		warn("set the ClusterKey or TLS, or clear SecurityMode", fmt.Sprintf("SecurityMode %q has no ClusterKey or TLS to apply to", c.SecurityMode))
 	}
-	for _, cause := range c.literals() {
-		warn("write the value that was meant; for the directory, first stop the node and move the data there", cause)
-	}
 	if dir := c.CopyCatDataDir; usertext.IsSwitch(dir) { // no condition, because "no" and "on" are also the codes of places
 		c.Logger.Warn("the data directory is taken as a path, because a node always stores its data; write ./ before the name if that is meant", "dir", dir)
 	}
@@ -87,36 +80,29 @@ func (c *Config) CorrectInput() (warnings []Warning) {
 	return warnings
 }
 
-// literals describes the values that a shell or a template was meant to change. Validate refuses them for a new node.
-func (c *Config) literals() (causes []string) {
-	check := func(field, value, what string) {
+// literalFaults refuses the values that a shell or a template was meant to change.
+func (c *Config) literalFaults() (faults []error) {
+	check := func(field, value, what, remedy string) {
 		if what != "" {
-			causes = append(causes, fmt.Sprintf("%s %s is taken literally, and contains %s", field, usertext.Quote(value), what))
+			faults = append(faults, fmt.Errorf("%s %s would be taken literally, and contains %s: %s", field, usertext.Quote(value), what, remedy))
 		}
 	}
-	check("CopyCatDataDir", c.CopyCatDataDir, usertext.LiteralPath(c.CopyCatDataDir))
-	check("DataCenter", c.DataCenter, usertext.Literal(c.DataCenter))
-	check("Rack", c.Rack, usertext.Literal(c.Rack))
-	check("Hostname", c.Hostname, usertext.Literal(c.Hostname))
+	const write = "write the value itself"
+	check("CopyCatDataDir", c.CopyCatDataDir, usertext.LiteralPath(c.CopyCatDataDir),
+		"write the path itself; if a directory of that very name holds the node's data, first move it to that path, or the node starts empty")
+	check("DataCenter", c.DataCenter, usertext.Literal(c.DataCenter), write)
+	check("Rack", c.Rack, usertext.Literal(c.Rack), write)
+	check("Hostname", c.Hostname, usertext.Literal(c.Hostname), write)
 	if i := slices.IndexFunc(c.PeersToContact, func(p string) bool { return usertext.LiteralPath(p) != "" }); i >= 0 {
-		check("PeersToContact", c.PeersToContact[i], usertext.LiteralPath(c.PeersToContact[i])) // with Bootstrap, it would found a second cluster
+		check("PeersToContact", c.PeersToContact[i], usertext.LiteralPath(c.PeersToContact[i]), write) // with Bootstrap, it would found a second cluster
 	}
-	return causes
+	return faults
 }
 
-// CheckNewDir refuses a data directory that Validate would refuse for a new node.
+// CheckNewDir refuses a data directory that Validate would refuse.
 func CheckNewDir(dir string) error {
-	if literals := (&Config{CopyCatDataDir: dir}).literals(); len(literals) > 0 {
-		return fault.Config("%s: write the value itself", literals[0])
+	if faults := (&Config{CopyCatDataDir: dir}).literalFaults(); len(faults) > 0 {
+		return fault.Config("%w", faults[0])
 	}
 	return nil
-}
-
-// hasData reports whether the data directory holds a member of a cluster, which must keep running as before.
-func (c *Config) hasData() bool {
-	dir := cmp.Or(c.CopyCatDataDir, DefaultDataDir)
-	return slices.ContainsFunc([]string{dir, setting.ExpandHome(dir)}, func(dir string) bool {
-		self, err := datadir.ReadIdentity(vfs.OS{}, filepath.ToSlash(dir))
-		return self.ClusterID != "" || err != nil && !errors.Is(err, fs.ErrNotExist) // the start reports that error
-	})
 }

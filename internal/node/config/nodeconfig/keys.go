@@ -12,7 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
-// DecodeClusterKey implements copycat.ParseClusterKey. With a usertext.Ambiguous it also returns a key.
+// DecodeClusterKey implements copycat.ParseClusterKey.
 func DecodeClusterKey(text string) ([]byte, error) {
 	lines, err := keyLines(text)
 	if err != nil {
@@ -25,23 +25,20 @@ func DecodeClusterKey(text string) ([]byte, error) {
 	return key, err
 }
 
-// DecodeClusterKeys reads keys that commas or white space separate. last is the text of the last one. With a
-// usertext.Ambiguous it also returns the keys.
-func DecodeClusterKeys(text string) (keys [][]byte, last string, ambiguous error) {
+// DecodeClusterKeys reads keys that commas or white space separate. last is the text of the last one.
+func DecodeClusterKeys(text string) (keys [][]byte, last string, _ error) {
 	lines, err := keyLines(text)
 	if err != nil {
 		return nil, "", err
 	}
 	for i, field := range strings.Fields(strings.ReplaceAll(strings.Join(lines, " "), ",", " ")) {
 		key, err := decodeKey(field)
-		if usertext.IsAmbiguous(err) {
-			ambiguous = fmt.Errorf("number %d: %w", i+1, err)
-		} else if err != nil {
+		if err != nil {
 			return nil, "", fmt.Errorf("number %d: %w; a key must be on one line", i+1, err)
 		}
 		keys, last = append(keys, key), field
 	}
-	return keys, last, ambiguous
+	return keys, last, nil
 }
 
 func keyLines(text string) (texts []string, _ error) {
@@ -62,8 +59,8 @@ func isKey(text string) bool {
 	return err == nil
 }
 
-// decodeKey reads hex or base64, either of which may be wrapped. Hex digits are valid base64 too, and releases
-// read them so if they were wrapped or odd in number.
+// decodeKey reads hex or base64, either of which may be wrapped. Hex digits are valid base64 too, so those that are
+// wrapped or odd in number may have two readings.
 func decodeKey(text string) ([]byte, error) {
 	text = usertext.Unquote(text)
 	digits := strings.ReplaceAll(text, "\n", "")
@@ -71,7 +68,7 @@ func decodeKey(text string) ([]byte, error) {
 	key, hexErr := hex.DecodeString(digits)
 	switch isHex := hexErr == nil || errors.Is(hexErr, hex.ErrLength); {
 	case isHex && (hexErr != nil || digits != text) && err == nil && isClusterKey(fromBase64):
-		return fromBase64, usertext.Ambiguous("the cluster key is hex that is wrapped or cut off, which earlier releases read as base64: " +
+		return nil, usertext.Ambiguous("the cluster key is hex that is wrapped or cut off, and is also valid as base64: " +
 			"put all its digits on one line, or, to keep the key of a running cluster, append = to them")
 	case hexErr == nil && digits != text && isKey(text[:strings.IndexByte(text, '\n')]):
 		return nil, errors.New("it may be several keys")

@@ -1,10 +1,8 @@
 package setting
 
 import (
-	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -121,27 +119,13 @@ func Register(fs *flag.FlagSet, prefix string, settings []Setting) Set {
 
 // Apply parses each setting from its flag, its variable or the configuration file, in that order, and reports every failure.
 func (s Set) Apply(lookupEnv func(string) (string, bool)) error {
-	ambiguous, err := s.ApplyAsReleased(lookupEnv)
-	return errors.Join(err, usertext.Join(ambiguous...))
-}
-
-// ApplyAsReleased is Apply, except that it gives an ambiguous value the meaning that releases gave it, and lists
-// it apart from the failures. See usertext.Ambiguous.
-func (s Set) ApplyAsReleased(lookupEnv func(string) (string, bool)) (ambiguous []error, _ error) {
 	entries, err := s.fileEntries(lookupEnv)
 	faults := []error{err}
-	for _, name := range slices.Sorted(maps.Keys(entries)) {
-		if e := entries[name]; e.ambiguous != nil {
-			ambiguous = append(ambiguous, fmt.Errorf("%s: %w", e.origin, e.ambiguous))
-		}
-	}
 	for _, b := range s.bindings {
 		switch given := b.inputs(lookupEnv, entries); len(given) {
 		case 0:
 		case 1:
-			if err := given[0].parse(b.Parse); usertext.IsAmbiguous(err) {
-				ambiguous = append(ambiguous, fmt.Errorf("%s: %w", given[0].origin, err))
-			} else if err != nil {
+			if err := given[0].parse(b.Parse); err != nil {
 				faults = append(faults, fmt.Errorf("%s: %w", given[0].origin, err))
 				continue
 			}
@@ -152,13 +136,12 @@ func (s Set) ApplyAsReleased(lookupEnv func(string) (string, bool)) (ambiguous [
 			faults = append(faults, fmt.Errorf("%s and %s are both set", given[0].origin, given[1].origin))
 		}
 	}
-	return ambiguous, usertext.Join(faults...)
+	return usertext.Join(faults...)
 }
 
 type input struct {
 	origin, text string
 	file         bool
-	ambiguous    error // of an entry in the configuration file, whatever its setting makes of the text
 }
 
 // inputs returns the flags that were given, else the variables that are set, else the entries of the file.

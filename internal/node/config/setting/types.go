@@ -89,9 +89,9 @@ func Size[T integer](name string, to *T, usage string) Setting {
 		case err != nil:
 		case thousands.MatchString(text):
 			digits := strings.Replace(text, ".", "", 1)
-			err = usertext.Ambiguous(fmt.Sprintf("%s is ambiguous: write %s, or %d for what earlier releases read", text, digits, n))
+			err = usertext.Ambiguous(fmt.Sprintf("%s is ambiguous: write %s or %d", text, digits, n))
 		case fractionOfBytes.MatchString(text):
-			err = usertext.Ambiguous(fmt.Sprintf("%s has a fraction of a byte: add a unit such as MiB or GiB, or write %d for what earlier releases read", usertext.Quote(text), n))
+			err = usertext.Ambiguous(fmt.Sprintf("%s has a fraction of a byte: add a unit such as MiB or GiB, or write %d", usertext.Quote(text), n))
 		}
 		return narrow[T](n, err)
 	})
@@ -112,7 +112,7 @@ func parseUint(text string, bits int) (uint64, error) {
 	case err != nil: // such as 08080
 		return strconv.ParseUint(text, 10, bits)
 	case base10 != n:
-		err = usertext.Ambiguous(fmt.Sprintf("the leading zero is ambiguous: write %d, or %d for the octal number that earlier releases read", base10, n))
+		err = usertext.Ambiguous(fmt.Sprintf("the leading zero is ambiguous: write %d, or %d for the octal number", base10, n))
 	}
 	return n, err
 }
@@ -207,11 +207,13 @@ func typed[T comparable](name string, to *T, usage, expected string, parse func(
 		switch {
 		case errors.Is(err, strconv.ErrRange):
 			return fmt.Errorf("%s is too large", usertext.Quote(text))
-		case err != nil && !usertext.IsAmbiguous(err):
+		case usertext.IsAmbiguous(err):
+			return err
+		case err != nil:
 			return fmt.Errorf("%s is not %s", usertext.Quote(text), expected)
 		}
 		*to = value
-		return err
+		return nil
 	}}
 	if *to != *new(T) {
 		s.Default = fmt.Sprint(*to)

@@ -14,7 +14,7 @@ func TestSizeWithAFractionNeedsAUnit(t *testing.T) {
 		bytes     int
 		ambiguous bool
 	}{
-		"1.5": {1, true}, "0.5": {0, true}, ".5": {0, true}, "2.05": {2, true}, "1.5 B": {1, true}, "1024.50": {1024, true}, "64.000": {64, true},
+		"1.5": {0, true}, "0.5": {0, true}, ".5": {0, true}, "2.05": {0, true}, "1.5 B": {0, true}, "1024.50": {0, true}, "64.000": {0, true},
 		"1.5KiB": {1536, false}, "1.5k": {1500, false}, "4096.0": {4096, false}, "13107.2": {13107, false}, "858993459.2": {858993459, false}, "1": {1, false},
 	} {
 		var got int

@@ -143,12 +143,14 @@ func collectEntries(fs *flag.FlagSet, path string, root *yaml.Node) (map[string]
 		if err != nil {
 			return err
 		}
-		entry := input{origin: origin, text: text}
-		if !given[name] {
-			entry.ambiguous = cmp.Or(checkTags(value), checkOctal(f.Value, text))
-		}
-		if entries[name] = entry; ours || given[name] {
+		if entries[name] = (input{origin: origin, text: text}); given[name] {
 			return nil
+		}
+		if err := checkTags(value); err != nil || ours {
+			return err
+		}
+		if err := checkOctal(f.Value, text); err != nil {
+			return err
 		}
 		if err := fs.Set(name, text); err != nil && len(err.Error()) > 200 { // it quotes the value
 			return errors.New(usertext.Shorten(err.Error(), 200))
@@ -176,7 +178,7 @@ func collectEntries(fs *flag.FlagSet, path string, root *yaml.Node) (map[string]
 func checkTags(value *yaml.Node) error {
 	for _, n := range append([]*yaml.Node{value}, value.Content...) {
 		if n.Style&yaml.TaggedStyle != 0 && (!strings.HasPrefix(n.Tag, "!!") || n.Tag == "!!binary") {
-			return usertext.Ambiguous(fmt.Sprintf("the tag %s has no effect, so the text after it is taken literally: remove the tag", usertext.Quote(n.Tag)))
+			return fmt.Errorf("the tag %s has no effect, so the text after it would be taken literally: remove the tag", usertext.Quote(n.Tag))
 		}
 	}
 	return nil
