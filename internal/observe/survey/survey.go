@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/copycat-replication/copycat/gossip"
@@ -41,8 +42,13 @@ type Surveyor struct {
 	Upgrade   func() upgrade.State
 }
 
-// surveyTimeout is how long a peer may take to report before it counts as unreachable.
-const surveyTimeout = 4 * time.Second
+const (
+	// surveyTimeout is how long a peer may take to report before it counts as unreachable.
+	surveyTimeout = 4 * time.Second
+	// pingAfter is when a gossip ping starts beside a late report, so that both end together if the peer is silent.
+	// An earlier ping would cost a connection to each peer with a single port.
+	pingAfter = time.Second
+)
 
 // Collect gathers the reports of all nodes. It involves no Raft group. life ends when the node shuts down.
 func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
@@ -78,9 +84,11 @@ func (v *Surveyor) fetchReport(ctx context.Context, from gossip.Node) (*clusters
 	case !from.Alive, v.Health.Silent(from.ID):
 		return nil, clusterstatus.ErrDown
 	}
+	responds := sync.OnceValue(func() bool { return v.Peers.Gossip().Responds(from.ID) })
+	defer time.AfterFunc(pingAfter, func() { responds() }).Stop()
 	answer, err := v.Transport.Call(ctx, from.ID, rpc.MethodReport, nil)
 	switch {
-	case err != nil && !v.Peers.Gossip().Responds(from.ID):
+	case err != nil && !responds():
 		return nil, clusterstatus.ErrDown
 	case errors.Is(err, context.DeadlineExceeded):
 		return nil, fmt.Errorf("no answer within %s", surveyTimeout)
