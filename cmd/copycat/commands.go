@@ -130,5 +130,5 @@ func usage() string {
 	}
 	return text + "\ncopycat help COMMAND says more, and lists the flags.\n" +
 		"exit code: 0 done; 1 not done, the text says why; 2 wrong arguments; 3 inspect or archive found corruption;\n" +
-		"  4 status -check found the cluster unhealthy\n"
+		"  4 status -check found the cluster unhealthy; 5 put or del found another revision\n"
 }

@@ -29,8 +29,8 @@ func main() {
 // errUsage says that the arguments make no sense; what is wrong was printed.
 var errUsage = errors.New("usage")
 
-// The exit codes of inspect for corruption, and of status -check for an unhealthy cluster.
-const exitCorrupt, exitUnhealthy = 3, 4
+// The exit codes of inspect for corruption, of status -check for an unhealthy cluster, and of put and del for a conflict.
+const exitCorrupt, exitUnhealthy, exitConflict = 3, 4, 5
 
 // maxExitCode is the last one that shells do not use themselves.
 const maxExitCode = 125
@@ -54,7 +54,7 @@ func (o *checkedOutput) Write(p []byte) (int, error) {
 }
 
 // run is the command: 0 it did, 1 it failed, 2 the arguments make no sense, 3 it found corruption,
-// 4 the cluster is unhealthy.
+// 4 the cluster is unhealthy, 5 a key has another revision.
 func run(ctx context.Context, args []string, in io.Reader, out, errs io.Writer) int {
 	if len(args) == 0 {
 		_, _ = fmt.Fprint(errs, usage())

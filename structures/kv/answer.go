@@ -6,15 +6,16 @@ import (
 	"errors"
 	"strconv"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
+	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
 // answer is an inquiry.Answerer.
 func (s *store) answer(ctx context.Context, req inquiry.Request, yield func(inquiry.Row) error) (string, error) {
 	m := &Map[string]{store: store{handle: s.handle, state: s.state}, values: base.Stored}
-	var r Result[string]
-	var err error
 	switch req.Op {
 	case inquiry.Get, inquiry.GetAt:
 		e, err := answerGet(ctx, m, req)
@@ -28,28 +29,20 @@ func (s *store) answer(ctx context.Context, req inquiry.Request, yield func(inqu
 		return "", answerList(ctx, m, req, yield)
 	case inquiry.Watch:
 		return answerWatch(ctx, m, req, yield)
-	case inquiry.Put, inquiry.PutLarge:
-		r, err = answerPut(ctx, m, req)
+	case inquiry.Put, inquiry.PutLarge, inquiry.PutIf, inquiry.Delete, inquiry.DeleteIf:
+		return "", editorOf(ctx, m, req).Answer(req, yield)
 	case inquiry.DeletePrefix:
 		n, err := m.DeleteRange(ctx, Prefix(req.Key))
 		if err != nil {
 			return "", err
 		}
 		return "", yield(inquiry.Row{Number: uint64(n)})
-	case inquiry.Delete:
-		r, err = m.Delete(ctx, req.Key)
-	default:
-		err = inquiry.ErrUnanswered
 	}
-	if err != nil {
-		return "", err
-	}
-	_, err = r.Previous()
-	return "", yield(inquiry.Row{Key: req.Key, Number: r.Revision, Existed: !errors.Is(err, ErrNotFound)})
+	return "", inquiry.ErrUnanswered
 }
 
 func rowOf(e Entry[string]) inquiry.Row {
-	return inquiry.Row{Key: e.Key, Value: e.Value, Number: e.Revision, Time: e.Expires}
+	return inquiry.Row{Key: e.Key, Value: e.Value, Number: e.Revision, Time: e.Expires, Lease: uint64(e.Lease), Session: uint64(e.Session)}
 }
 
 func answerGet(ctx context.Context, m *Map[string], req inquiry.Request) (Entry[string], error) {
@@ -63,9 +56,33 @@ func answerGet(ctx context.Context, m *Map[string], req inquiry.Request) (Entry[
 	return view.Get(req.Key)
 }
 
-// answerPut may change m's limit. The command has checked the value against its own.
-func answerPut(ctx context.Context, m *Map[string], req inquiry.Request) (Result[string], error) {
-	if req.Op == inquiry.PutLarge {
+func editorOf(ctx context.Context, m *Map[string], req inquiry.Request) base.Editor {
+	return base.Editor{
+		Get: func(level copycat.ReadLevel) (inquiry.Row, error) {
+			e, err := m.Get(ctx, req.Key, level)
+			if errors.Is(err, ErrNotFound) {
+				return inquiry.Row{}, nil
+			}
+			return rowOf(e), err
+		},
+		Write: func(edit inquiry.Edit) (inquiry.Row, error) {
+			r, err := answerWrite(ctx, m, req, edit)
+			if errors.Is(err, ErrConflict) {
+				return inquiry.Row{Refusal: inquiry.Conflict}, nil
+			}
+			return inquiry.Row{Number: r.Revision, Existed: r.previous != kvstate.Absent}, err
+		},
+	}
+}
+
+// answerWrite may change m's limit. The command has checked the value against its own.
+func answerWrite(ctx context.Context, m *Map[string], req inquiry.Request, edit inquiry.Edit) (Result[string], error) {
+	switch {
+	case req.Op == inquiry.Delete:
+		return m.Delete(ctx, req.Key)
+	case req.Op == inquiry.DeleteIf:
+		return m.CompareAndDelete(ctx, req.Key, edit.Revision)
+	case len(req.Value) > structures.MaxValueBytes:
 		m.limit.Option = "-max-value-bytes"
 		m.limit.Choose(len(req.Value))
 		if err := m.handle.CheckLimit(m.limit); err != nil {
@@ -76,6 +93,18 @@ func answerPut(ctx context.Context, m *Map[string], req inquiry.Request) (Result
 	var opts []PutOption
 	if req.TTL != 0 {
 		opts = append(opts, WithTTL(req.TTL))
+	}
+	if edit.Keep {
+		opts = append(opts, KeepTTL())
+	}
+	if edit.Lease != 0 {
+		opts = append(opts, WithLease(LeaseID(edit.Lease)))
+	}
+	if edit.Fence != "" {
+		opts = append(opts, WithFence(edit.Fence, edit.Token))
+	}
+	if edit.Compare {
+		return m.CompareAndSwap(ctx, req.Key, edit.Revision, req.Value, opts...)
 	}
 	return m.Put(ctx, req.Key, req.Value, opts...)
 }

@@ -8,10 +8,12 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
+	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/shard"
+	"github.com/copycat-replication/copycat/structures/kv"
 )
 
 // answerPage is how many keys one answer to inquiry.List has at most.
@@ -30,8 +32,6 @@ func (s *Store[T]) answer(ctx context.Context, req inquiry.Request, yield func(i
 			return answerOverlapping(ctx, stored, heads, req, yield)
 		}
 	}
-	var r Result
-	var err error
 	switch req.Op {
 	case inquiry.Get:
 		e, _, err := stored.Get(ctx, req.Key, copycat.Linearizable)
@@ -45,21 +45,46 @@ func (s *Store[T]) answer(ctx context.Context, req inquiry.Request, yield func(i
 		return answerList(ctx, stored, req, yield)
 	case inquiry.Watch:
 		return answerWatch(ctx, stored, req, yield)
-	case inquiry.Put:
-		var opts []WriteOption
-		if req.TTL != 0 {
-			opts = append(opts, WithTTL(req.TTL))
-		}
-		r, err = stored.Put(ctx, req.Key, req.Value, opts...)
-	case inquiry.Delete:
-		r, err = stored.Delete(ctx, req.Key)
-	default:
-		err = inquiry.ErrUnanswered
+	case inquiry.Put, inquiry.PutIf, inquiry.Delete, inquiry.DeleteIf:
+		return "", editorOf(ctx, stored, req).Answer(req, yield)
 	}
-	if err != nil {
-		return "", err
+	return "", inquiry.ErrUnanswered
+}
+
+func editorOf(ctx context.Context, s *Store[string], req inquiry.Request) base.Editor {
+	return base.Editor{
+		Get: func(level copycat.ReadLevel) (inquiry.Row, error) {
+			e, _, err := s.Get(ctx, req.Key, level)
+			if errors.Is(err, ErrNotFound) {
+				return inquiry.Row{}, nil
+			}
+			return rowOf(e), err
+		},
+		Write: func(edit inquiry.Edit) (inquiry.Row, error) {
+			r, err := answerWrite(ctx, s, req, edit)
+			if errors.Is(err, ErrConflict) {
+				return inquiry.Row{Refusal: inquiry.Conflict}, nil
+			}
+			return inquiry.Row{Number: r.Revision, Existed: r.Existed}, err
+		},
 	}
-	return "", yield(inquiry.Row{Key: req.Key, Number: r.Revision, Existed: r.Existed})
+}
+
+func answerWrite(ctx context.Context, s *Store[string], req inquiry.Request, edit inquiry.Edit) (Result, error) {
+	var opts []WriteOption
+	if edit.Compare {
+		opts = append(opts, IfRevision(edit.Revision))
+	}
+	if req.Op == inquiry.Delete || req.Op == inquiry.DeleteIf {
+		return s.Delete(ctx, req.Key, opts...)
+	}
+	if req.TTL != 0 {
+		opts = append(opts, WithTTL(req.TTL))
+	}
+	if edit.Keep {
+		opts = append(opts, func(_ *pb.Write, change *kvpb.Write) error { return kv.KeepTTL()(change) })
+	}
+	return s.Put(ctx, req.Key, req.Value, opts...)
 }
 
 func rowOf(e Entry[string]) inquiry.Row {

@@ -47,12 +47,14 @@ const (
 	Leader       Op = "leader" // no row: nobody leads
 )
 
-// Variants for a map. They are operations and not fields, because an older subscriber would ignore a field, and leaves
+// Variants for a map or a sharded store. They are operations and not fields, because an older subscriber would ignore a field, and leaves
 // an unknown operation to the command's own copy.
 const (
 	GetAt    Op = "get at"    // with the revision in Number
 	ListAt   Op = "list at"   // likewise
-	PutLarge Op = "put large" // of a value over 1 MiB
+	PutLarge Op = "put large" // of a value over 1 MiB; commands of release 0.13 send it, and Put
+	PutIf    Op = "put if"    // with an Edit, and a value of any size
+	DeleteIf Op = "delete if" // with an Edit
 )
 
 // Request is one step of a data command.
@@ -67,11 +69,12 @@ type Request struct {
 	IDs    []uint64      // of dead letters
 	Follow bool          // with a cursor, the answer continues until the context ends
 	Cursor string        // of the previous answer
+	Edit   Edit
 }
 
 // Writes reports whether the request changes the structure.
 func (r Request) Writes() bool {
-	return slices.Contains([]Op{Put, PutLarge, Delete, DeletePrefix, Break, Enqueue, Requeue, Discard}, r.Op)
+	return slices.Contains([]Op{Put, PutLarge, PutIf, Delete, DeleteIf, DeletePrefix, Break, Enqueue, Requeue, Discard}, r.Op)
 }
 
 func (r Request) waits() bool { return r.Follow && r.Cursor != "" }
@@ -83,6 +86,9 @@ type Row struct {
 	Time       time.Time // of a key's expiry, an event, or a dead letter's last failure
 	Event      string    // of Watch: put, delete or expire
 	Existed    bool      // of Put and Delete
+	Refusal    Refusal   // of PutIf and DeleteIf
+	Lease      uint64    // of a map's key
+	Session    uint64    // likewise
 	Attempts   int       // of a dead letter
 	Claim      *Claim    // its label is the Value
 	Queue      *Queue
