@@ -47,6 +47,7 @@ func (c *client) standIn(ctx context.Context, name string) (context.Context, *mi
 // copy. At random it behaves as if there were no subscriber.
 func command[H closable, O any](ctx context.Context, c *client, name string, open opener[H, O], req inquiry.Request) (row inquiry.Row, err error) {
 	ctx, node := c.standIn(ctx, name)
+	node.Raise = req.Edit.Keep
 	yield := func(r inquiry.Row) error { row = r; return nil }
 	err = inquiry.ErrUnanswered
 	if c.r.IntN(3) > 0 {
@@ -76,8 +77,7 @@ func mapCommands(rs *registers) func(*client) {
 			return command(ctx, c, "map", kv.Open[string], req)
 		}
 		rs.step(c, 2, func(ctx context.Context, key string, v int64) error {
-			_, err := ask(ctx, inquiry.Request{Op: inquiry.Put, Key: key, Value: fmt.Sprint(v)})
-			return err
+			return errorOfEdit(ask(ctx, inquiry.Request{Op: inquiry.PutIf, Key: key, Value: fmt.Sprint(v)}))
 		}, func(ctx context.Context, key string) (int64, error) {
 			row, err := ask(ctx, inquiry.Request{Op: inquiry.Get, Key: key})
 			if err != nil || row.Key == "" {
@@ -85,6 +85,7 @@ func mapCommands(rs *registers) func(*client) {
 			}
 			return strconv.ParseInt(row.Value, 10, 64)
 		})
+		correctByHand(c, ask)
 		if c.r.IntN(4) > 0 {
 			return
 		}
@@ -100,6 +101,37 @@ func mapCommands(rs *registers) func(*client) {
 			c.violated("wrong count", "deleted %d keys with the prefix %s, want 1", row.Number, prefix)
 		}
 	}
+}
+
+func errorOfEdit(row inquiry.Row, err error) error {
+	if err == nil && row.Refusal != 0 {
+		return fmt.Errorf("refusal %d", row.Refusal)
+	}
+	return err
+}
+
+// correctByHand increments a key as get and put -if-revision do. The key has an expiry, which no put may drop unasked.
+func correctByHand(c *client, ask func(context.Context, inquiry.Request) (inquiry.Row, error)) {
+	const key = "corrected"
+	send := func(req inquiry.Request) (inquiry.Row, error) {
+		return wait(c, fmt.Sprint(req.Op, " ", key), func(ctx context.Context) (inquiry.Row, error) { return ask(ctx, req) })
+	}
+	floor := c.floor(key)
+	old, err := send(inquiry.Request{Op: inquiry.Get, Key: key})
+	if err != nil {
+		return
+	}
+	count, _ := strconv.ParseInt(old.Value, 10, 64) // 0 for an absent key
+	if c.counted(key, floor, count); count > 0 && old.Time.IsZero() {
+		c.violated("lost expiry", "%s has none at revision %d", key, old.Number)
+	}
+	req := inquiry.Request{Op: inquiry.PutIf, Key: key, Value: fmt.Sprint(count + 1), Edit: inquiry.Edit{Compare: true, Revision: old.Number}}
+	if count == 0 {
+		req.TTL = 10_000 * time.Hour
+	} else {
+		req.Edit.Keep = c.r.IntN(3) > 0 // otherwise the put must be refused
+	}
+	c.increment(key, func() (int64, error) { return count + 1, errorOfEdit(send(req)) })
 }
 
 func (j *jobs) enqueue(c *client) {

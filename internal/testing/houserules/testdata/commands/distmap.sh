@@ -32,6 +32,8 @@ PATH=$PWD/bin:$PATH
 {{doc $page "copycat create"}}
 {{doc $page "copycat put"}}
 test "$({{doc $page "copycat get"}})" = blue
+{{doc "docs/reference/cli-data.md" "copycat get"}} | grep '"revision":1,'
+{{doc "docs/reference/cli-data.md" "copycat put"}}
 
 {{/* The guide's first node needs the default ports next. */}}
 {{doc $page "kill $demo"}}
