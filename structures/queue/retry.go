@@ -7,6 +7,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/queuepb"
 )
