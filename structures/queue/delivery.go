@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/lease"
 	"github.com/copycat-replication/copycat/structures/internal/queuepb"
 )
@@ -65,7 +66,7 @@ func (d *Delivery[T]) Extend(ctx context.Context, by time.Duration) error {
 }
 
 func (d *Delivery[T]) extend(ctx context.Context, by time.Duration) error {
-	if err := cmp.Or(checkDuration("extension", by, 1), d.cause()); err != nil || d.timeout == nil {
+	if err := cmp.Or(base.CheckDuration("extension", by, 1), d.cause()); err != nil || d.timeout == nil {
 		return err
 	}
 	id, term := d.lease.ID(), d.queue.termOf(by)

@@ -62,7 +62,7 @@ func (m *machine) limitsAfter(l *queuepb.Limits) queuepb.Limits {
 
 func (m *machine) Apply(c copycat.Commit, data []byte) result {
 	var cmd queuepb.Command
-	if cmd.Unmarshal(data) != nil || len(cmd.Skip) > maxSkipped || cmd.Nanos < 0 || cmd.Nanos > int64(2*longestDuration) {
+	if cmd.Unmarshal(data) != nil || len(cmd.Skip) > maxSkipped || cmd.Nanos < 0 || cmd.Nanos > int64(2*base.LongestDuration) {
 		return result{err: structures.ErrInvalid}
 	}
 	now, due := c.Time.UnixNano(), int64(0)

@@ -47,13 +47,13 @@ func TestPutOnceMatchesModel(t *testing.T) {
 func TestPutOnceRefusesTooManyKeys(t *testing.T) {
 	long.Only(t)
 	m, now := newMachine(), time.Unix(1, 0)
-	m.limits.Items = 2 * maxKeys
+	m.limits.Items = 2 * base.MaxRememberedKeys
 	put := func(key uint64) result {
 		return m.putOnce(copycat.Commit{First: key + 1, Time: now}, onceCommand(key, time.Hour))
 	}
-	for key := range uint64(maxKeys) {
+	for key := range uint64(base.MaxRememberedKeys) {
 		rig.Is(t, put(key).err, nil)
 	}
-	rig.Is(t, put(maxKeys).err, ErrFull)
+	rig.Is(t, put(base.MaxRememberedKeys).err, ErrFull)
 	rig.Equal(t, put(0).item.id, 1)
 }

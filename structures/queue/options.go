@@ -27,9 +27,9 @@ func (o options) check() error {
 	if o.capacity < 0 || o.maxBytes < 0 {
 		return fmt.Errorf("%w: negative bound (%d items, %d bytes)", structures.ErrInvalid, o.capacity, o.maxBytes)
 	}
-	err := cmp.Or(lease.CheckTTL(o.SessionTTL), o.retry.check(), checkDuration("deduplication window", o.window, 0))
+	err := cmp.Or(lease.CheckTTL(o.SessionTTL), o.retry.check(), base.CheckDuration("deduplication window", o.window, 0))
 	if o.timeout != 0 {
-		err = cmp.Or(err, checkDuration("delivery timeout", o.timeout, time.Second))
+		err = cmp.Or(err, base.CheckDuration("delivery timeout", o.timeout, time.Second))
 	}
 	return err
 }

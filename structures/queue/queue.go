@@ -47,7 +47,7 @@ type Queue[T any] struct {
 // Open opens the named queue, and creates it if necessary.
 func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Queue[T], error) {
 	cfg := base.Config{Format: format, Name: name, SessionTTL: structures.DefaultTTL}
-	o, _ := base.ApplyOptions(options{Config: cfg, window: defaultWindow}, opts) // a nil option is skipped
+	o, _ := base.ApplyOptions(options{Config: cfg, window: base.DefaultWindow}, opts) // a nil option is skipped
 	values, err := base.NewValues[T](o.Codec)
 	if err = cmp.Or(err, o.check()); err != nil {
 		return nil, fmt.Errorf("queue: open: %w", err)
@@ -141,7 +141,7 @@ func (q *Queue[T]) TryPutAfter(ctx context.Context, value T, delay time.Duration
 func (q *Queue[T]) newPut(value T, delay time.Duration) (queuepb.Command, error) {
 	delay = max(delay, 0)
 	data, err := q.values.Encode(value)
-	return queuepb.Command{Op: queuepb.Command_PUT, Value: data, Nanos: int64(delay)}, cmp.Or(err, checkDuration("delay", delay, 0))
+	return queuepb.Command{Op: queuepb.Command_PUT, Value: data, Nanos: int64(delay)}, cmp.Or(err, base.CheckDuration("delay", delay, 0))
 }
 
 // Status describes a queue at one moment. All work is done when Ready and InFlight are zero.

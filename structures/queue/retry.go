@@ -9,18 +9,15 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/queuepb"
 )
 
 // Unlimited is the MaxAttempts of a queue that never gives up on an item.
 const Unlimited = -1
 
-const (
-	// longestDuration keeps deadlines within the range of Unix nanoseconds.
-	longestDuration = 50 * 365 * 24 * time.Hour
-	// upgradePatience bounds how long a take waits for the default backoff to be stored.
-	upgradePatience = 2 * time.Second
-)
+// upgradePatience bounds how long a take waits for the default backoff to be stored.
+const upgradePatience = 2 * time.Second
 
 // Retry says what becomes of an item after a failed attempt: a Nack, a timeout, or the end of its
 // consumer's session. In [WithRetry], a zero field keeps the present setting.
@@ -39,13 +36,6 @@ type Retry struct {
 // defaultRetry is part of format version 2.
 var defaultRetry = Retry{MaxAttempts: Unlimited, BackoffAfter: 4, MinBackoff: 100 * time.Millisecond, MaxBackoff: 30 * time.Second}
 
-func checkDuration(what string, d, least time.Duration) error {
-	if d < least || d > longestDuration {
-		return fmt.Errorf("%w: %s %s is not between %s and 50 years", structures.ErrInvalid, what, d, least)
-	}
-	return nil
-}
-
 func (r Retry) check() error {
 	if r.MaxAttempts < Unlimited || r.BackoffAfter < 0 {
 		return fmt.Errorf("%w: negative MaxAttempts %d or BackoffAfter %d", structures.ErrInvalid, r.MaxAttempts, r.BackoffAfter)
@@ -53,7 +43,7 @@ func (r Retry) check() error {
 	if r.MaxBackoff != 0 && r.MaxBackoff < r.MinBackoff {
 		return fmt.Errorf("%w: MaxBackoff %s is less than MinBackoff %s", structures.ErrInvalid, r.MaxBackoff, r.MinBackoff)
 	}
-	return cmp.Or(checkDuration("MinBackoff", r.MinBackoff, 0), checkDuration("MaxBackoff", r.MaxBackoff, 0))
+	return cmp.Or(base.CheckDuration("MinBackoff", r.MinBackoff, 0), base.CheckDuration("MaxBackoff", r.MaxBackoff, 0))
 }
 
 // with returns r with the fields that are not zero in named.

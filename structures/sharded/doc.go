@@ -40,6 +40,9 @@
 // Keys whose deadline has passed in transit expire on arrival. If the segment is late, the destination first
 // holds them for the puts that the move has kept waiting. That needs version 3: see hold.go in package shard.
 //
+// From version 6 on, receipts count toward a segment's limits and carry the end of their window. A source of that
+// version first raises the destination to it.
+//
 // # Listings and watches during a move
 //
 // A listing reads the sources, frozen entries included, and then the destination, whose answer replaces

@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 	"github.com/copycat-replication/copycat/structures"
+	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
@@ -22,6 +23,8 @@ var (
 	ErrCrossShard = errors.New("a batch must stay within one shard: give all its keys the same {tag}")
 	// ErrIdempotencyKeyReused means that the idempotency key belongs to a different request. Nothing changed.
 	ErrIdempotencyKeyReused = errors.New("idempotency key was used for a different request")
+	// ErrFull means that a shard remembers too many idempotency keys to take a new one. Nothing changed. Retry later.
+	ErrFull = structures.ErrFull
 	// ErrBadCursor means that a cursor is corrupt or comes from another store.
 	ErrBadCursor = errors.New("invalid cursor")
 	// ErrUnavailable means that a shard or the shard map did not answer. A write may have happened only if
@@ -47,6 +50,8 @@ func refusal(r *pb.Response) error {
 		return ErrConflict
 	case pb.Code_TOKEN_REUSED:
 		return ErrIdempotencyKeyReused
+	case pb.Code_FULL:
+		return fmt.Errorf("%w: the shard remembers %d idempotency keys; retry later, add shards, or shorten WithDeduplicationWindow", ErrFull, base.MaxRememberedKeys)
 	case pb.Code_COMPACTED:
 		return errBeyondHistory
 	case pb.Code_TOO_LARGE:

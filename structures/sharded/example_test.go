@@ -78,9 +78,21 @@ func ExampleStore() {
 	event, err := w.Next(ctx)
 	check(err)
 	fmt.Println(event.Type, event.Key, event.Value)
+
+	orders, err := sharded.Open[string](ctx, cc, "orders", sharded.WithShards(2), sharded.WithDeduplicationWindow(time.Hour))
+	check(err)
+	_, err = orders.Put(ctx, "order/7", "placed", sharded.WithIdempotencyKey("request-1")) // sharded.ErrFull at the limit
+	check(err)
+	_, err = orders.Put(ctx, "order/7", "paid")
+	check(err)
+
+	late, err := orders.Put(ctx, "order/7", "placed", sharded.WithIdempotencyKey("request-1"))
+	check(err)
+	fmt.Println(late.Replayed) // true, and the order stays paid
 	// Output:
 	// {42}/cash 90
 	// put {42}/cash 100
+	// true
 }
 
 func ExampleStore_Watch() {

@@ -117,7 +117,7 @@ func (m *mover) moveSegment(ctx context.Context, from pb.Progress) error {
 			return copycat.ErrNoQuorum
 		}
 		for _, step := range out.Steps(limits) {
-			if arrived && step.Command.Chunk != nil {
+			if arrived && step.Command.Chunk != nil || destination.Head.GetTimed() && step.Command.StartTiming {
 				continue
 			}
 			if step.Command.Release != nil {

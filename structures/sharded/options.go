@@ -32,6 +32,7 @@ type options struct {
 	base.Config
 	shards        int
 	takeoverAfter time.Duration
+	window        time.Duration
 	keyring       *copycat.Keyring
 	keyed         bool            // WithKeyring was given
 	history       *kvpb.Retention // nil: the default
@@ -56,6 +57,11 @@ func WithHistory(events, bytes int) Option {
 // default. The shards' other owners serve them meanwhile.
 func WithTakeoverAfter(d time.Duration) Option { return func(o *options) { o.takeoverAfter = d } }
 
+// WithDeduplicationWindow sets how long after one of this handle's writes a shard remembers its idempotency key, in
+// log time. The default is ten minutes. With zero, a key counts only while it is among the shard's latest 65,536.
+// See [WithIdempotencyKey].
+func WithDeduplicationWindow(d time.Duration) Option { return func(o *options) { o.window = d } }
+
 // WithPlacement places the Raft groups that this server creates. Give all servers the same options.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
 	return base.WithPlacement[*options](placement)
@@ -71,7 +77,7 @@ func WithKeyring(ring *copycat.Keyring) Option {
 func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*options](codec) }
 
 func newOptions(opts []Option) (options, error) {
-	o, err := base.ApplyOptions(options{shards: defaultShards, takeoverAfter: defaultTakeoverAfter}, opts)
+	o, err := base.ApplyOptions(options{shards: defaultShards, takeoverAfter: defaultTakeoverAfter, window: base.DefaultWindow}, opts)
 	if err != nil {
 		return o, err
 	}
@@ -80,6 +86,9 @@ func newOptions(opts []Option) (options, error) {
 	}
 	if o.takeoverAfter <= 0 || o.takeoverAfter > maxTakeoverAfter {
 		return o, fmt.Errorf("%w: takeover delay %v must be positive and at most a year", structures.ErrInvalid, o.takeoverAfter)
+	}
+	if err := base.CheckDuration("deduplication window", o.window, 0); err != nil {
+		return o, err
 	}
 	if o.keyed && (o.keyring == nil || o.keyring.Primary() == 0) {
 		return o, fmt.Errorf("%w: the keyring is nil, or has no primary key", copycat.ErrInvalidKey)
@@ -138,8 +147,11 @@ func IfExists() WriteOption {
 }
 
 // WithIdempotencyKey makes a write or batch safe to repeat on any server: a repetition changes nothing and
-// returns the first result, even ErrConflict. The scope of id is the written key, or its tag. Each shard
-// remembers its latest 65,536 such writes. An empty id has no effect.
+// returns the first result, even ErrConflict. The scope of id is the written key, or its tag. An empty id has no effect.
+//
+// A shard remembers an id for the time of [WithDeduplicationWindow], and after that while it is among the shard's
+// latest 65,536. A shard that remembers 1,048,576 refuses new ones with [ErrFull]. The window needs feature level 6,
+// so after an upgrade from release 0.13 it applies once that upgrade is final.
 func WithIdempotencyKey(id string) WriteOption {
 	return func(request *pb.Write, _ *kvpb.Write) error {
 		if id != "" {

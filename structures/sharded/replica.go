@@ -115,6 +115,16 @@ func (r *replica) upgrade(ctx context.Context) bool {
 	return r.handle.Upgraded(base.V3) && r.handle.RequireFor(ctx, base.V3, "a move of expiring keys (automatic)") == nil
 }
 
+// startTiming makes the shard keep idempotency keys for their window, once the upgrade to version 6 is final.
+func (r *replica) startTiming(ctx context.Context) error {
+	var timed bool
+	err := r.handle.View(func() { timed = r.state.Timed() })
+	if err == nil && !timed && r.handle.TryUpgrade(ctx, base.V6, "the window of idempotency keys (automatic)") {
+		_, err = r.handle.ProposeAs(ctx, base.V6, &pb.Command{StartTiming: true})
+	}
+	return err
+}
+
 // wait fails only for want of a quorum. The caller answers whether or not the state has become ready.
 func (r *replica) wait(ctx context.Context, ready func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
@@ -132,6 +142,13 @@ func (r *replica) propose(ctx context.Context, req *pb.Request) (*pb.Response, e
 	if version := shard.Version(req.Command); version > base.V1 {
 		out, err := r.handle.ProposeAs(ctx, version, req.Command)
 		return &pb.Response{Code: out.Code}, err
+	}
+	if req.Command.Write.GetToken() != 0 {
+		if err := r.startTiming(ctx); err != nil {
+			resp := failure(err)
+			resp.Code = pb.Code_UNAVAILABLE // the write was not proposed
+			return resp, nil
+		}
 	}
 	if req.Session != 0 {
 		if own, err := r.session(ctx); err != nil || own != req.Session {

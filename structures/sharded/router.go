@@ -185,7 +185,8 @@ func (rt *router) follow(ctx context.Context, a *attempts, point uint64) (*pb.Re
 			req.Shard = shardset.Successor(point, req.Shard)
 		case resp.Code == pb.Code_MOVING: // the replica has waited
 			a.detail = "the key is moving to another shard"
-		case resp.Code == pb.Code_TOO_LARGE && a.unknown: // servers differ in their limits
+		case a.unknown && (resp.Code == pb.Code_TOO_LARGE || resp.Code == pb.Code_FULL):
+			// An earlier attempt may still commit: servers differ in their limits, and receipts expire.
 			return nil, a.failed(refusal(resp))
 		default:
 			return resp, refusal(resp)

@@ -31,6 +31,7 @@ const (
 // calls wait out elections, moves and takeovers until their context ends, so give them a deadline.
 type Store[T any] struct {
 	values base.Values[T]
+	window time.Duration // see WithDeduplicationWindow
 	member *member
 	host   *host
 	router *router
@@ -50,7 +51,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if err != nil {
 		return nil, wrap(err)
 	}
-	s := &Store[T]{closed: make(chan struct{})}
+	s := &Store[T]{window: o.window, closed: make(chan struct{})}
 	if s.values, err = base.NewValues[T](o.Codec); err != nil {
 		return nil, wrap(err)
 	}

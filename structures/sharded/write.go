@@ -116,6 +116,7 @@ func (b *Batch[T]) commit(ctx context.Context, opts []WriteOption) (Result, erro
 	}
 	if w.Token != 0 {
 		w.Fingerprint = xxhash.Sum64(base.Encode(&w))
+		w.Window = max(int64(b.s.window), 1) // not in the fingerprint, since a handle with another window may repeat the write
 	}
 	req := &pb.Request{Type: pb.Request_COMMAND, Command: &pb.Command{Write: &w}}
 	resp, err := b.s.router.askOwner(ctx, req, point)

@@ -24,7 +24,7 @@ var ungated = map[string]string{
 	"structures/eventlog.store":          "only for Consume, which the program calls",
 	"structures/kv.round":                "only after raise has passed the gate",
 	"structures/kv.renew":                "only after raise has passed the gate",
-	"structures/internal/shard.Version":  "a chunk holds keys only after replica.upgrade has passed the gate",
+	"structures/internal/shard.Version":  "a chunk holds keys only after replica.upgrade has passed the gate, and a move raises only to its source's version",
 
 	"structures/internal/base.VersionFor":   "only for a large value, which the program writes",
 	"structures/internal/base.applyVersion": "it only applies",

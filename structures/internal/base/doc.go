@@ -54,6 +54,8 @@ package base
 //   - The destination of a stalled move holds expiring keys unread. A put cannot overtake a move, because the source
 //     does not know whether the keys have arrived. Refreshes sent along with the segment would miss a chunk that is
 //     already in flight.
+//   - A shard does not use the queue's index of remembered keys. It needs them in the order of their points and of
+//     their arrival, and the queue's trees hold each key twice.
 //   - A map's tree holds only pointers, and a record holds its own length behind an unsafe pointer. Each saves at least
 //     16 bytes for a key. In return, a key's first put during a snapshot or after a view is slower in a large map,
 //     because each comparison follows one more pointer.

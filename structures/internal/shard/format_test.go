@@ -1,12 +1,17 @@
 package shard
 
 import (
+	"fmt"
 	"strconv"
 	"testing"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 )
@@ -32,4 +37,26 @@ func TestSnapshotsAndDigestsMatchRelease(t *testing.T) {
 		}
 	}
 	modelrig.Equal(t, shards[0].Fingerprint()+" "+shards[1].Fingerprint(), "8699fef17d60f6ef 8ae7f144b7a2bec1")
+}
+
+// Release 0.13 gives these snapshots and digests for a shard that has forgotten receipts, and then moves the others.
+func TestUntimedReceiptsMatchRelease(t *testing.T) {
+	long.Medium(t)
+	shards := []*Machine{New(0, 1), New(1, 1)}
+	apply := func(s Step) { shards[s.Shard].Apply(copycat.Commit{Time: time.Unix(1, 0)}, base.Encode(s.Command)) }
+	for token := range uint64(70_000) {
+		put := &kvpb.Write{Key: []byte(strconv.FormatUint(token%500, 10))}
+		apply(Step{0, &pb.Command{Write: &pb.Write{Writes: []*kvpb.Write{put}, Token: ^token}}})
+	}
+	sum := xxhash.New()
+	for !shards[0].Settled(2) {
+		for _, step := range shards[0].Outgoing().Steps(Limits{Keys: 100, Bytes: 1 << 20, ChunkBytes: 1 << 20}) {
+			apply(step)
+		}
+		for _, m := range shards {
+			modelrig.Is(t, modelrig.Must(base.NewReplica(Format, m).Capture())(t)(sum), nil)
+			modelrig.Must(fmt.Fprint(sum, m.Digest()))(t)
+		}
+	}
+	modelrig.Equal(t, fmt.Sprintf("%016x", sum.Sum64()), "bfceb73626dfaff4")
 }

@@ -163,6 +163,9 @@ func TestModel(t *testing.T) {
 		}
 		for w.settled < finalShards {
 			w.write()
+			if w.IntN(30) == 0 {
+				w.apply(Step{w.Uint32N(w.settled), &pb.Command{StartTiming: true}})
+			}
 			w.repeatWrite()
 			w.move()
 			w.check()
@@ -248,13 +251,4 @@ func TestLateSegmentIsHeld(t *testing.T) {
 	w.apply(m.Outgoing().Steps(limits)[0])
 	e := m.List("", "", 1).Entries[0]
 	modelrig.Equal(t, e.Session == 0 && e.Expires == w.drivers[0].Next.Time.Add(time.Second).UnixNano(), true)
-}
-
-func TestReceiptsAreBounded(t *testing.T) {
-	var rs receipts
-	for token := range uint64(maxReceipts + 1) {
-		rs.add(&pb.Receipt{Token: token + 1})
-	}
-	modelrig.Equal(t, len(rs.byID), maxReceipts)
-	modelrig.Equal(t, rs.find(0, 1) == nil && rs.find(0, 2) != nil, true)
 }

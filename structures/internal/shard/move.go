@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat"
@@ -38,9 +39,11 @@ func (m *Machine) freeze(f *pb.Freeze) {
 		return
 	}
 	keys, end := m.nextSegment(int(f.Keys), int(f.Bytes))
-	items := pb.Items{Receipts: m.receipts.extract(func(point uint64) bool {
-		return point >= m.progress.Point && point < end && m.owes(point)
-	})}
+	if m.Timed() { // older builds do not count receipts
+		end = m.limitReceipts(int(f.Keys), end)
+		keys = slices.DeleteFunc(keys, func(p placed) bool { return p.point >= end })
+	}
+	items := pb.Items{Receipts: m.receipts.extract(m.progress.Point, end, m.owes)}
 	for _, p := range keys {
 		m.points.Delete(p)
 		items.Entries = append(items.Entries, unhold(m.data.Extract(p.key).Store(&kvpb.Entry{Key: []byte(p.key)})))
@@ -68,6 +71,22 @@ func (m *Machine) nextSegment(maxKeys, maxBytes int) (keys []placed, end uint64)
 		return true
 	})
 	return keys, end
+}
+
+// limitReceipts lowers the end of the next segment so that its receipts keep to the same limits as its keys.
+func (m *Machine) limitReceipts(limit int, end uint64) uint64 {
+	last, scanned, owed := m.progress.Point, 0, 0
+	m.receipts.ascend(last, end, func(_ slot, point uint64) bool {
+		if point != last && (owed >= limit || scanned/scanFactor >= limit) {
+			end = point
+			return false
+		}
+		if last, scanned = point, scanned+1; m.owes(point) {
+			owed++
+		}
+		return true
+	})
+	return end
 }
 
 func (m *Machine) mark(e kvstate.Event) {
@@ -103,19 +122,21 @@ func (m *Machine) stage(c copycat.Commit, chunk *pb.Chunk) pb.Code {
 			hold(e, now+chunk.Hold)
 		}
 	}
-	m.adopt(s, &items)
-	m.OnTimer(c) // keys may have expired in transit
+	m.adopt(s, &items, c.Time)
+	m.OnTimer(c) // keys and receipts may have expired in transit
 	return pb.Code_OK
 }
 
-func (m *Machine) adopt(s *pb.Segment, items *pb.Items) {
+func (m *Machine) adopt(s *pb.Segment, items *pb.Items, now time.Time) {
 	for _, e := range items.Entries {
 		key := string(e.Key)
 		m.data.Insert(key, kvstate.LoadRecord(e))
 		m.points.ReplaceOrInsert(placed{shardset.Point(key), key})
 	}
-	for _, r := range items.Receipts {
-		m.receipts.add(r)
+	for _, r := range items.Receipts { // also beyond the limit, since a refusal would stop the move
+		if m.receipts.find(r.Point, r.Token) == nil {
+			m.receipts.add(*r, now)
+		}
 	}
 	m.received[s.Source] = s.End
 	// Passing the source's revision keeps each key's revisions increasing, a deleted key's too.
@@ -137,11 +158,12 @@ func (m *Machine) release(from pb.Progress) {
 type Outgoing struct {
 	pb.Progress
 	source uint32
+	timed  bool
 	outbox outbox
 }
 
 // Outgoing returns the shard's position as a source.
-func (m *Machine) Outgoing() Outgoing { return Outgoing{m.progress, m.index, m.outbox} }
+func (m *Machine) Outgoing() Outgoing { return Outgoing{m.progress, m.index, m.Timed(), m.outbox} }
 
 // Frozen reports whether a segment is in transit.
 func (o Outgoing) Frozen() bool { return o.outbox.segment != nil }
@@ -162,8 +184,11 @@ type Step struct {
 // Steps returns the commands that advance the move. Each must succeed before the next is proposed. They
 // may be repeated or abandoned at any time, by any number of servers.
 func (o Outgoing) Steps(l Limits) (steps []Step) {
+	if o.timed { // otherwise the destination would drop the receipts' windows
+		steps = append(steps, Step{o.Layout, &pb.Command{StartTiming: true}})
+	}
 	if !o.Frozen() {
-		return []Step{{o.source, &pb.Command{Freeze: &pb.Freeze{From: &o.Progress, Keys: l.Keys, Bytes: l.Bytes}}}}
+		return append(steps, Step{o.source, &pb.Command{Freeze: &pb.Freeze{From: &o.Progress, Keys: l.Keys, Bytes: l.Bytes}}})
 	}
 	data, size := o.outbox.data, int(l.ChunkBytes)
 	for at := 0; at == 0 || at < len(data); at += size {

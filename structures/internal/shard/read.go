@@ -57,7 +57,7 @@ func (m *Machine) Head() *pb.Head {
 	h := &pb.Head{
 		Sequence: m.Sequence(), Compacted: m.gaps.Number(m.compacted()), Gaps: m.gaps.Encode(),
 		Shards: m.progress.Layout, Received: slices.Clone(m.received), Keys: uint64(m.data.Entries.Len()),
-		Progress: new(m.progress), FrozenEnd: m.outbox.segment.GetEnd(),
+		Progress: new(m.progress), FrozenEnd: m.outbox.segment.GetEnd(), Timed: m.Timed(),
 	}
 	for source, data := range m.staged {
 		if len(data) > 0 {

@@ -42,6 +42,8 @@ func Reconcile(heads []*pb.Head, initial uint32) (steps []Step) {
 // Version returns the format version that a command needs.
 func Version(cmd *pb.Command) byte {
 	switch {
+	case cmd.StartTiming:
+		return base.V6
 	case cmd.Chunk.GetHold() != 0:
 		return base.V3
 	case cmd.Skip != nil || cmd.Discard != nil:
@@ -68,7 +70,7 @@ func (m *Machine) skip(to pb.Progress) {
 		m.points.Delete(p)
 		m.data.Extract(p.key)
 	}
-	m.receipts.extract(moved)
+	m.receipts.extract(0, shardset.EndPoint, moved)
 	m.mark(kvstate.Event{Kind: eventDeparture, Revision: m.data.Revision + 1})
 }
 

@@ -14,9 +14,9 @@ const snapshotChunkBytes = 1 << 20
 
 // Capture implements base.Machine.
 func (m *Machine) Capture() func(*base.Writer) {
-	data, queue, blobs := m.data.Capture(), m.receipts.queue, append([][]byte{m.outbox.data}, m.staged...)
+	data, receipts, blobs := m.data.Capture(), m.receipts.capture(), append([][]byte{m.outbox.data}, m.staged...)
 	header := &pb.Header{
-		Progress: new(m.progress), Sequence: m.sequence, Receipts: uint64(len(queue)),
+		Progress: new(m.progress), Sequence: m.sequence, Receipts: uint64(m.receipts.len()), Timed: m.Timed(),
 		Frozen: m.outbox.segment, Received: slices.Clone(m.received), Gaps: m.gaps.Encode(),
 	}
 	for _, blob := range m.staged {
@@ -25,9 +25,7 @@ func (m *Machine) Capture() func(*base.Writer) {
 	return func(w *base.Writer) {
 		w.Write(header)
 		data(w)
-		for _, r := range queue {
-			w.Write(r)
-		}
+		receipts(w)
 		for _, blob := range blobs {
 			for part := range slices.Chunk(blob, snapshotChunkBytes) {
 				w.Write(&pb.Chunk{Data: part})
@@ -52,7 +50,7 @@ func (m *Machine) Restore(from *base.Reader) (func(), error) {
 	}
 	install()
 	data.Observe = m.observe
-	next := state{sequence: header.Sequence, points: newPoints(), progress: *header.Progress, received: header.Received}
+	next := state{sequence: header.Sequence, receipts: newReceipts(header.Timed), points: newPoints(), progress: *header.Progress, received: header.Received}
 	if next.gaps, err = base.DecodeGaps(header.Gaps); err != nil {
 		return nil, err
 	}
@@ -60,7 +58,7 @@ func (m *Machine) Restore(from *base.Reader) (func(), error) {
 		next.points.ReplaceOrInsert(placed{shardset.Point(key), key})
 	}
 	for r := range base.Records[pb.Receipt](from, "receipt", header.Receipts) {
-		next.receipts.add(new(*r))
+		next.receipts.insert(*r)
 	}
 	if err := next.restoreSegments(from, &header); err != nil {
 		return nil, fmt.Errorf("read moving keys: %w", err)

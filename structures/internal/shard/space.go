@@ -7,7 +7,7 @@ import (
 
 // Size estimates the snapshot.
 func (m *Machine) Size() int64 {
-	size := m.data.Size() + int64(len(m.outbox.data)+base.RecordOverhead*len(m.receipts.queue))
+	size := m.data.Size() + int64(len(m.outbox.data)+base.RecordOverhead*m.receipts.len())
 	for _, data := range m.staged {
 		size += int64(len(data))
 	}

@@ -1,12 +1,15 @@
 package shard
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
+	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
@@ -60,6 +63,9 @@ func (m *Machine) write(c copycat.Commit, w *pb.Write) Outcome {
 		out.Replayed = true
 		return out
 	}
+	if w.Token != 0 && m.receipts.len() >= base.MaxRememberedKeys {
+		return Outcome{Code: pb.Code_FULL}
+	}
 	if m.awaitsHold(w) {
 		return Outcome{Code: pb.Code_MOVING}
 	}
@@ -69,7 +75,8 @@ func (m *Machine) write(c copycat.Commit, w *pb.Write) Outcome {
 		r.Conflict, r.Revision, r.Existed = !out.Applied, out.Revision, out.Previous != kvstate.Absent
 	}
 	if w.Token != 0 {
-		m.receipts.add(new(r))
+		r.Until = windowEnd(c.Time, cmp.Or(time.Duration(w.Window), base.DefaultWindow))
+		m.receipts.add(r, c.Time)
 	}
 	return outcomeOf(&r)
 }
