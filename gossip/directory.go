@@ -54,21 +54,10 @@ func newDirectory(self id.Node, incarnation uint64, bounds limits) *directory {
 	return d
 }
 
-// publish makes replicas this node's list. It returns the sequences (from, to]
+// amend changes the own list for some groups, each named once. It returns the sequences (from, to]
 // that are new, and whether they are a whole new list (a new generation) rather
 // than changes. The first call always makes a sequence, also for an empty list:
 // that is how others learn that this incarnation hosts nothing.
-func (d *directory) publish(replicas []Replica) (from, to uint64, whole bool, err error) {
-	wish := make(map[id.Group]Replica, len(replicas))
-	for _, r := range replicas {
-		if old, twice := wish[r.Group]; !twice || old.ID < r.ID {
-			wish[r.Group] = r
-		}
-	}
-	return d.record(diff(d.own.current, wish))
-}
-
-// amend is publish for some groups only, each named once.
 func (d *directory) amend(hosted []Replica, gone []id.Group) (from, to uint64, whole bool, err error) {
 	entries := d.own.current.entries
 	var changes []change
@@ -85,7 +74,7 @@ func (d *directory) amend(hosted []Replica, gone []id.Group) (from, to uint64, w
 	return d.record(changes)
 }
 
-// record numbers changes of the own list and applies them. Its results are those of publish.
+// record numbers changes of the own list and applies them. Its results are those of amend.
 func (d *directory) record(changes []change) (from, to uint64, whole bool, err error) {
 	l := d.own.current
 	live := l.live
@@ -123,22 +112,6 @@ func (d *directory) restartOwn() *list {
 	d.unindex(old)
 	d.own.current = newList(epoch{old.incarnation, old.generation + 1})
 	return d.own.current
-}
-
-// diff returns what leads from l to wish, without sequences.
-func diff(l *list, wish map[id.Group]Replica) []change {
-	var changes []change
-	for group, r := range wish {
-		if e, ok := l.entries[group]; !ok || e.removed || e.id != r.ID || e.role != r.Role {
-			changes = append(changes, change{group, entry{id: r.ID, role: r.Role}})
-		}
-	}
-	for group, e := range l.entries {
-		if _, wanted := wish[group]; !wanted && !e.removed {
-			changes = append(changes, change{group, entry{id: e.id, role: e.role, removed: true}})
-		}
-	}
-	return changes
 }
 
 func compareGroups(a, b id.Group) int {

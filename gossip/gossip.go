@@ -275,27 +275,16 @@ func (m *member) node(node id.Node) Node {
 	}
 }
 
-// Publish makes replicas the list of what this node hosts: all of it, every
-// time. Others hear of the difference. It does not block; replicas stay the
-// caller's. More than 131,072 replicas are too many: then the list stays as it
-// was, which is logged and counted in Stats.Refused.
-func (g *Gossip) Publish(replicas []Replica) {
-	g.publish(func(d *directory) (uint64, uint64, bool, error) { return d.publish(replicas) })
-}
-
-// PublishChanges is Publish for the groups whose replica is new, changed or gone, each named once.
-// The rest of the list stays as it is.
+// PublishChanges changes the list of what this node hosts, for the groups whose replica is new, changed or gone,
+// each named once. It does not block, and the slices stay the caller's. More than 131,072 replicas are too many:
+// then the list stays as it was, which is logged and counted in Stats.Refused.
 func (g *Gossip) PublishChanges(hosted []Replica, gone []id.Group) {
-	g.publish(func(d *directory) (uint64, uint64, bool, error) { return d.amend(hosted, gone) })
-}
-
-func (g *Gossip) publish(change func(*directory) (from, to uint64, whole bool, err error)) {
 	g.tracker.mu.Lock()
 	if g.tracker.closed || g.tracker.left {
 		g.tracker.mu.Unlock()
 		return
 	}
-	from, to, whole, err := change(g.tracker.directory)
+	from, to, whole, err := g.tracker.directory.amend(hosted, gone)
 	if err != nil {
 		g.tracker.mu.Unlock()
 		g.counters.refused.Add(1)

@@ -13,6 +13,9 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapfiles"
 )
 
+// Config wires a host to the world. See [hostenv.Config].
+type Config = hostenv.Config
+
 // Host is the multi-group engine of a node: all groups share its log store,
 // its network and a pool of workers. A group with work queues up once
 // and is stepped by one worker at a time.
@@ -53,7 +56,7 @@ func NewHost(cfg Config) (*Host, error) {
 
 // newHost returns a host without replicas.
 func newHost(cfg Config) *Host {
-	h := &Host{env: hostenv.New(hostenv.Config(cfg))}
+	h := &Host{env: hostenv.New(cfg)}
 	h.rt = replica.NewRuntime(h.env, replicaRegistry{h, &h.registry, &h.offline, &h.subscribers, &h.joins})
 	h.registry, h.subscribers, h.joins, h.offline.host = newRegistry(h), newSubscribers(h), newJoins(h), h
 	h.balancer.host = h

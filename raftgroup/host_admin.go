@@ -52,13 +52,8 @@ func (h *Host) alter(ctx context.Context, s id.Structure, change api.OptionsChan
 // birth: nothing counts after it, and its subscriptions end with ErrDeleted.
 // The replicas are left to be removed (RemoveEnded). Doing it again changes
 // nothing. It goes on trying until the context ends; errors as for Alter.
-func (h *Host) EndGroup(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) error {
-	_, err := h.EndGroupLeases(ctx, s, birth, hints...)
-	return err
-}
-
-// EndGroupLeases is EndGroup, and returns the longest TTL that an owner of a session may still rely on.
-func (h *Host) EndGroupLeases(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) (time.Duration, error) {
+// It returns the longest TTL that an owner of a session may still rely on.
+func (h *Host) EndGroup(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) (time.Duration, error) {
 	var resp grouppb.DeleteResponse
 	_, err := h.askGroup(ctx, s, hints, wire.MethodDelete, &grouppb.DeleteRequest{Structure: s[:], Birth: birth}, &resp)
 	if err != nil && !errors.Is(err, api.ErrDeleted) {

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -15,20 +14,17 @@ import (
 // should be, where no leader does: because there is none, or it has not said
 // anything yet to a node that leaves.
 type explainer struct {
-	self     id.Node
-	leaving  bool
-	held     bool // see Config.Held
-	nodes    func() []api.Node
-	prober   ability.Prober   // may be nil
-	contacts ability.Contacts // may be nil
-	seen     map[id.Node]bool // the nodes that are up; nil: not asked yet
+	self    id.Node
+	leaving bool
+	held    bool // see Config.Held
+	nodes   func() []api.Node
+	links   api.Directory
+	seen    map[id.Node]bool // the nodes that are up; nil: not asked yet
 }
 
 func (h *Host) explainer() explainer {
-	p, _ := h.env.Directory.(ability.Prober)
-	c, _ := h.env.Directory.(ability.Contacts)
 	held := h.env.Held != nil && h.env.Held()
-	return explainer{self: h.env.Node, leaving: h.env.Leaving.Load(), held: held, nodes: h.env.LiveNodes, prober: p, contacts: c}
+	return explainer{self: h.env.Node, leaving: h.env.Leaving.Load(), held: held, nodes: h.env.LiveNodes, links: h.env.Directory}
 }
 
 // waits is what a replica's status says, or what is to be said for it.
@@ -63,7 +59,7 @@ func (e *explainer) leaderless(st *api.GroupStatus) string {
 	if e.seen == nil {
 		e.seen = make(map[id.Node]bool)
 		for _, n := range e.nodes() {
-			e.seen[n.ID] = e.prober == nil || !e.prober.Silent(n.ID)
+			e.seen[n.ID] = !e.links.Silent(n.ID)
 		}
 	}
 	var missing, unheard []string
@@ -71,7 +67,7 @@ func (e *explainer) leaderless(st *api.GroupStatus) string {
 		switch {
 		case !e.seen[node]:
 			missing = append(missing, node.String())
-		case node != e.self && e.contacts != nil && !e.contacts.Hears(node):
+		case node != e.self && !e.links.Hears(node):
 			unheard = append(unheard, node.String())
 		}
 	}

@@ -23,7 +23,7 @@ func (b *balancer) collectLoads(nodes []api.Node) ([]balance.Node, error) {
 		return nil, err
 	}
 	loads, errs := make([]balance.Node, len(nodes)), make([]error, len(nodes))
-	degraded := env.DegradedNodes()
+	degraded := env.Directory.Degraded()
 	healthCheck{b.host}.forEach(env.Ctx, len(nodes), func(i int) {
 		n, load := nodes[i], own
 		if n.ID != env.Node {

@@ -23,7 +23,7 @@ func (pg pinger) tickWatch() []liveness.Ping {
 	h := pg.host
 	w := h.rt.Watch
 	now := h.env.Clock.Now()
-	unfitToLead := append(h.rt.Outages.HeldBack(now), h.env.DegradedNodes()...)
+	unfitToLead := append(h.rt.Outages.HeldBack(now), h.env.Directory.Degraded()...)
 	change, changed := w.NodesChanged(h.env.Directory, h.env.Removed, unfitToLead, now)
 	if changed {
 		h.env.ForgetNodes() // it may have been listed just before the change

@@ -3,25 +3,14 @@ package raftgroup
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
 
-// LogRun is a run of a group's committed entries, which continues an [Export].
-type LogRun struct {
-	// Index is the end of the committed log. Commits, Options, Bytes, Keys and ReadDelay are as of that index.
-	Index, Commits uint64
-	Options        []byte      // an encoded grouppb.Options
-	Bytes          int64       // the approximate size of an export
-	Keys           []api.KeyID // that replicas may still need, oldest first
-	// Hidden, unless it is zero, is how long the read delay still hides Index. Entries is then empty.
-	ReadDelay, Hidden time.Duration
-	// Entries has the format of an export's log, and ends with the entry Last.
-	Entries []byte
-	Last    uint64
-}
+// LogRun is a run of a group's committed entries, which continues an [Export]. See [replica.LogRun].
+type LogRun = replica.LogRun
 
 // ReadLog reads about maxBytes of the entries after an index from this node's replica. If until is zero, it asks the
 // group's quorum for the end of the log, describes that, and may read no entry. Otherwise it reads at least one, no
@@ -32,8 +21,7 @@ func (h *Host) ReadLog(ctx context.Context, group id.Group, after, until uint64,
 	if g == nil {
 		return LogRun{}, fmt.Errorf("group %s: %w", group, api.ErrUnknownGroup)
 	}
-	t, err := g.ReadLog(ctx, after, until, maxBytes)
-	return LogRun(t), err
+	return g.ReadLog(ctx, after, until, maxBytes)
 }
 
 // KeepLog has this node's replica keep its log from an index on, within the bounds that apply to a lagging member.

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
@@ -164,9 +163,8 @@ func replicaFor(members map[id.Replica]id.Node, node id.Node) (id.Replica, bool)
 	return 0, false
 }
 
-// publishShare is how many replicas are published in a tick, on average: a
-// directory may take only the whole list, and while thousands are made it changes all the time.
-// With ten thousand it is told once a second then, and at once in quieter times.
+// publishShare is how many replicas are published in a tick, on average. While thousands are
+// made, the list changes all the time. With ten thousand the directory is told once a second then, and at once in quieter times.
 const publishShare = 1000
 
 // HostedChanged has the directory told with the next tick.
@@ -178,11 +176,6 @@ func (reg *registry) HostedChanged(key id.Group) {
 
 // publish tells the directory that the replicas of some groups have changed.
 func (reg *registry) publish(changed map[id.Group]bool) {
-	dir, ok := reg.host.env.Directory.(ability.ChangePublisher[api.Hosted])
-	if !ok {
-		reg.host.env.Directory.Publish(reg.hosted())
-		return
-	}
 	var hosted []api.Hosted
 	var gone []id.Group
 	for key := range changed {
@@ -192,7 +185,7 @@ func (reg *registry) publish(changed map[id.Group]bool) {
 			gone = append(gone, key)
 		}
 	}
-	dir.PublishChanges(hosted, gone)
+	reg.host.env.Directory.PublishChanges(hosted, gone)
 }
 
 // asHosted describes a replica to the directory, unless it is nil, stopped or deleted.
@@ -202,26 +195,6 @@ func asHosted(key id.Group, g *replica.Replica) (api.Hosted, bool) {
 	}
 	st := g.SharedStatus()
 	return api.Hosted{Group: key, Replica: g.ID(), Voter: st.Voter, Leader: st.IsLeader}, !st.Failed && !st.Deleted
-}
-
-// hosted lists the started replicas, oldest first.
-func (reg *registry) hosted() []api.Hosted {
-	reg.host.mu.Lock()
-	// The key of a group that is being started at this moment is its step's.
-	keys := make(map[*replica.Replica]id.Group, len(reg.groups))
-	for key, g := range reg.groups {
-		keys[g] = key
-	}
-	groups := reg.replicasLocked()
-	reg.host.mu.Unlock()
-	out := make([]api.Hosted, 0, len(keys))
-	for _, g := range groups {
-		key, started := keys[g]
-		if h, ok := asHosted(key, g); started && ok {
-			out = append(out, h)
-		}
-	}
-	return out
 }
 
 // replica returns the replica of exactly this incarnation of a group.

@@ -2,7 +2,6 @@ package raftgroup
 
 import (
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -15,8 +14,7 @@ const spareTicks = 50
 type spares struct{ ticks int }
 
 func (s *spares) tick(h *Host) {
-	network, ok := h.env.Network.(ability.Connector)
-	if s.ticks++; !ok || s.ticks%spareTicks != 0 {
+	if s.ticks++; s.ticks%spareTicks != 0 {
 		return
 	}
 	here, _ := h.env.LiveNode(h.env.Node)
@@ -28,7 +26,7 @@ func (s *spares) tick(h *Host) {
 		fellows.add(g.SharedStatus())
 	}
 	for node := range fellows.nodes {
-		network.KeepConnected(node)
+		h.env.Network.KeepConnected(node)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/snapshot"
 )
 
 // ReplicaRecord is what a node keeps about its replica beside the log: the
@@ -23,8 +24,8 @@ type ReplicaRecord struct {
 	Phase    string                 // PhaseStarted, or one beside it
 	First    map[id.Replica]id.Node // the members that the group was born with
 	Options  api.Options            // that it was born with
-	Snapshot SnapshotRef            // the newest one held; zero: none
-	Previous SnapshotRef            // the one before
+	Snapshot snapshot.Ref           // the newest one held; zero: none
+	Previous snapshot.Ref           // the one before
 	Created  time.Time
 	// Quarantine says why the replica is in PhaseQuarantined; nil in any other phase.
 	Quarantine *api.Quarantine

@@ -81,13 +81,8 @@ type ReplayMachine interface {
 // Replay keeps a copy of a structure outside its group. It is not safe for concurrent use.
 type Replay struct{ inner *export.Replay }
 
-// NewReplay gives m the state of an export.
-func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m ReplayMachine) (*Replay, error) {
-	return NewEncryptedReplay(from, cluster, group, m, nil)
-}
-
-// NewEncryptedReplay is NewReplay with the structure's keyring, or with nil if it is not encrypted.
-func NewEncryptedReplay(from io.Reader, cluster id.Cluster, group id.Group, m ReplayMachine, ring *api.Keyring) (*Replay, error) {
+// NewReplay gives m the state of an export. ring is the structure's keyring, or nil if it is not encrypted.
+func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m ReplayMachine, ring *api.Keyring) (*Replay, error) {
 	inner, err := export.NewReplay(from, cluster, group, m, ring)
 	if err != nil {
 		return nil, fmt.Errorf("structure %s: %w", group.Structure, err)

@@ -4,11 +4,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
-	"github.com/copycat-replication/copycat/snapshot"
 )
-
-// SnapshotRef is the identity of a snapshot. See [snapshot.Ref].
-type SnapshotRef = snapshot.Ref
 
 // Errors of what the log says.
 var (

@@ -29,6 +29,7 @@ type round struct {
 }
 
 type roundNode struct {
+	fixture.NoHints
 	*round
 	number int
 	log    *wal.Log
@@ -66,7 +67,6 @@ func (n *roundNode) Send(to id.Node, m api.Message) error {
 func (*roundNode) HasRoom(id.Node, id.Group, int, bool) bool { return true }
 func (*roundNode) Flush()                                    {}
 func (*roundNode) Holders(id.Structure) []id.Node            { return nil }
-func (*roundNode) Publish([]api.Hosted)                      {}
 
 func (n *roundNode) Nodes() (all []api.Node) {
 	for _, o := range n.nodes {

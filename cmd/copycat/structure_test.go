@@ -69,7 +69,9 @@ func TestDropRefusesAShardWhileItsStoreExists(t *testing.T) {
 	expect(t, 1, "drop the store", "drop", dir, "a/shard/0", "-yes")
 	expect(t, 1, "drop the store", "drop", dir, byID, "-yes")
 	expectGroups(t, cc, 11)
-	noError(t, n.Catalog().DeleteStructure(t.Context(), *copycat.NamedID("a"))) // only the map
+	record, err := n.Catalog().Locate(t.Context(), *copycat.NamedID("a"))
+	noError(t, err)
+	noError(t, n.Catalog().DeleteRecord(t.Context(), record)) // only the map
 	expect(t, 0, "deleted", "drop", dir, "a/shard/0", "-yes")
 	expect(t, 0, "deleted", "drop", dir, "b", "-yes")
 	expect(t, 0, "deleted", "drop", dir, "c", "-yes")

@@ -1,86 +1,11 @@
-// Package ability names the optional methods that the engine and the catalog look for beyond their released interfaces,
-// which cannot grow. Each of our own types that has one asserts so, or else a rename would silently disable a feature.
+// Package ability names the optional methods of the project's own state machines and views, which the documented
+// interfaces do not have. Each type that has one asserts so, or else a rename would silently disable a feature.
 package ability
 
 import (
 	"context"
 	"time"
-
-	"github.com/copycat-replication/copycat/id"
 )
-
-// Directory has all optional methods of a api.Directory and a catalog.Directory. Hosted is api.Hosted.
-type Directory[Hosted any] interface {
-	Prober
-	Contacts
-	DelayedLinks
-	DegradedLinks
-	DownVoters
-	VotingDataCenters
-	Successors
-	ChangePublisher[Hosted]
-	Rebuilds
-	Timelines
-}
-
-// Prober reports whether a node has stopped answering, because the list of live nodes lags.
-type Prober interface{ Silent(id.Node) bool }
-
-// Contacts reports whether this node has lately heard from another. A Prober takes much longer to notice a cut.
-type Contacts interface{ Hears(id.Node) bool }
-
-// DelayedLinks reports whether the link to a node loses packets or delays messages.
-type DelayedLinks interface{ Delays(id.Node) bool }
-
-// DegradedLinks lists the nodes whose link with this one is degraded.
-type DegradedLinks interface{ Degraded() []id.Node }
-
-// DownVoters lists the voting nodes that are down and expected to return, in the data centers that in selects.
-type DownVoters interface {
-	DownVoters(in func(dataCenter string) bool) []id.Node
-}
-
-// VotingDataCenters names the cluster's data centers that have voting nodes, whether those run or are down.
-// The names are spelled as in the directory's nodes.
-type VotingDataCenters interface{ VotingDataCenters() []string }
-
-// Successors reports whether a node is down, a live node that can take its votes runs in its place, and a group with
-// these voters may replace it at once.
-type Successors interface {
-	SkipsReplaceAfter(node id.Node, voters []id.Node) bool
-}
-
-// ChangePublisher advertises replicas without being given the whole list.
-type ChangePublisher[Hosted any] interface {
-	PublishChanges(hosted []Hosted, gone []id.Group)
-}
-
-// Incarnations tells which incarnation of a structure each holder advertises. It is only a hint.
-type Incarnations interface {
-	Incarnations(id.Structure) map[id.Node]id.Incarnation
-}
-
-// Rebuilds also lists the structures that a holder advertises with a recovery number, each with its newest incarnation.
-type Rebuilds interface {
-	Incarnations
-	Rebuilt() map[id.Structure]id.Incarnation
-}
-
-// Timelines returns this node's timeline, which is zero if the cluster was never promoted. settled is false
-// while the node has yet to follow a later one, or takes part in a promotion.
-type Timelines interface {
-	Timeline() (number uint32, settled bool)
-}
-
-// Connector is a api.Network that can connect before there is a message. KeepConnected must not block. Its
-// effect lasts for a minute.
-type Connector interface{ KeepConnected(id.Node) }
-
-// OldNodes is a catalog.Deferral that knows which nodes run the first release, which creates no deferred voter.
-type OldNodes interface{ CannotDefer(id.Node) bool }
-
-// JoinExpecter is a catalog.Engine that connects a joiner and its leader in advance.
-type JoinExpecter interface{ ExpectJoin(id.Node) }
 
 // ReadyMade has the optional methods of a ready-made structure's state machine.
 type ReadyMade interface {

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -23,11 +22,6 @@ type Deferral interface {
 // deferredReplica is the first member that can be deferred.
 const deferredReplica id.Replica = 3
 
-// geneses is what an Engine may know beside. See raftgroup.Host.Genesis.
-type geneses interface {
-	Genesis(id.Group) (api.Genesis, bool)
-}
-
 // deferFarthest makes the member across the longest WAN link the deferred one, unless it is needed for a majority
 // or is to lead. The creation then waits only for the two nearer nodes.
 func (b *birth) deferFarthest(members map[id.Replica]id.Node) (_ map[id.Replica]id.Node, deferred bool) {
@@ -39,8 +33,7 @@ func (b *birth) deferFarthest(members map[id.Replica]id.Node) (_ map[id.Replica]
 	if cfg.distance(near) > cfg.distance(far) {
 		near, far = far, near
 	}
-	old, ok := cfg.Deferral.(ability.OldNodes)
-	if cfg.distance(far) <= cfg.distance(members[1]) || ok && old.CannotDefer(far) {
+	if cfg.distance(far) <= cfg.distance(members[1]) {
 		return members, false
 	}
 	return map[id.Replica]id.Node{1: members[1], 2: near, deferredReplica: far}, true

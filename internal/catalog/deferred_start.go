@@ -141,11 +141,7 @@ func (d *deferredVoters) round(checks []*voterCheck) {
 
 // hosts reports whether this node has a replica of a group. One of a deleted incarnation may linger, and does not count.
 func (d *deferredVoters) hosts(g id.Group) bool {
-	engine, ok := d.cfg.Engine.(geneses)
-	if !ok {
-		return d.cfg.Engine.Holds(g.Structure)
-	}
-	_, here := engine.Genesis(g)
+	_, here := d.cfg.Engine.Genesis(g)
 	return here
 }
 
@@ -207,10 +203,8 @@ func (s *Service) serveGenesis(m *catalogpb.StartRequest) (protoMessage, error) 
 	if err != nil {
 		return nil, err
 	}
-	if engine, ok := s.cfg.Engine.(geneses); ok {
-		if genesis, here := engine.Genesis(id.Group{Structure: structure, Incarnation: id.Incarnation{Birth: m.Birth}}); here {
-			return &catalogpb.PrepareRequest{Genesis: encodeGenesis(genesis)}, nil
-		}
+	if genesis, here := s.cfg.Engine.Genesis(id.Group{Structure: structure, Incarnation: id.Incarnation{Birth: m.Birth}}); here {
+		return &catalogpb.PrepareRequest{Genesis: encodeGenesis(genesis)}, nil
 	}
 	return nil, fmt.Errorf("structure %s: %w", structure, api.ErrUnknownGroup)
 }

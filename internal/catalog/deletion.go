@@ -27,33 +27,12 @@ import (
 // subscriptions that have not been handed everything yet.
 const consumerPatience = 6
 
-// DeleteStructure deletes a structure: its group commits its end, then the
-// record is marked. The replicas go by themselves, everywhere. Deleting what is
+// DeleteRecord deletes the incarnation that a record describes, and spares any later one: its group commits its end,
+// then the record is marked. The replicas go by themselves, everywhere. Deleting what is
 // deleted changes nothing. It waits until both are done or ctx ends; then the
 // structure may be deleted or not, but is never half so: what has ended by its
-// own log is marked by the nodes that hold it. ErrUnknown says that there was
-// never such a structure, ErrCatalogUnavailable that the catalog did not answer;
+// own log is marked by the nodes that hold it. ErrCatalogUnavailable says that the catalog did not answer;
 // without a quorum of the group itself, the error is the engine's.
-func (s *Service) DeleteStructure(ctx context.Context, structure id.Structure) error {
-	// Not a lookup: a holder that is behind may not know of the newest life.
-	rec, err := s.Record(ctx, structure)
-	if err == nil && !rec.Lives() {
-		if rec, err = s.client.orUnrecorded(ctx, structure, rec); err == nil && rec.Lives() && len(rec.Nodes()) == 0 {
-			err = fmt.Errorf("structure %s: %w: it was rebuilt, and has not heard yet of the life born at %d", structure, ErrCatalogUnavailable, rec.Incarnation.Birth)
-		}
-	}
-	switch {
-	case err != nil:
-		return err
-	case rec.Deleted != 0:
-		return nil
-	case !rec.Lives():
-		return fmt.Errorf("structure %s: %w", structure, ErrUnknown)
-	}
-	return s.DeleteRecord(ctx, rec)
-}
-
-// DeleteRecord is DeleteStructure for the incarnation that a record describes. It spares any later one.
 func (s *Service) DeleteRecord(ctx context.Context, rec Record) error {
 	structure := rec.Structure
 	ctx, cancel := s.within(s.pin(ctx))

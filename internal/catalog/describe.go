@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -117,11 +116,9 @@ func (f *follower) recordHere(structure id.Structure) Record {
 
 // catalogElsewhere is the newest life of the catalog that other nodes tell of.
 func (sw *sweeper) catalogElsewhere() (newest id.Incarnation) {
-	if d, ok := sw.cfg.Directory.(ability.Rebuilds); ok {
-		for _, life := range d.Incarnations(ID) {
-			if newest.Less(life) {
-				newest = life
-			}
+	for _, life := range sw.cfg.Directory.Incarnations(ID) {
+		if newest.Less(life) {
+			newest = life
 		}
 	}
 	return newest
@@ -190,7 +187,7 @@ func (sw *sweeper) endDeleted(g id.Group, refused error) error {
 		return refused
 	}
 	sw.log.Error("ending a group that is led here: its structure was deleted, and this replica had not heard of it", "group", g.String())
-	if err := sw.cfg.Engine.EndGroup(ctx, g.Structure, g.Incarnation.Birth, sw.cfg.Node); err != nil {
+	if _, err := sw.cfg.Engine.EndGroup(ctx, g.Structure, g.Incarnation.Birth, sw.cfg.Node); err != nil {
 		return fmt.Errorf("end group %s, which was deleted: %w", g, err)
 	}
 	return nil

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -24,6 +23,9 @@ type Engine interface {
 	DiscardPrepared(context.Context, api.Token) error
 	Prepared() []raftgroup.PreparedReplica
 	NumPrepared() int
+	Genesis(id.Group) (api.Genesis, bool)
+	ExpectJoin(id.Node)
+	DiskFull() error
 	PreparedUnder(api.Token) (raftgroup.PreparedReplica, bool)
 	// Statuses yields the status of every replica on this node. They are shared,
 	// and never changed: a replica with news has another one.
@@ -35,8 +37,8 @@ type Engine interface {
 	Waiting() []id.Structure
 	// SetAside lists groups whose replica here is kept, and not used any more.
 	SetAside() []id.Group
-	// EndGroup commits the end of an incarnation in its own log.
-	EndGroup(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) error
+	// EndGroup commits the end of an incarnation in its own log, and returns the longest TTL of its sessions.
+	EndGroup(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) (time.Duration, error)
 	RemoveEnded(context.Context, id.Group) error
 	// GiveUp ends what has waited for a replica before deleted was called, if that says so.
 	GiveUp(s id.Structure, deleted func() bool)
@@ -73,25 +75,21 @@ type Distances interface {
 	Distance(id.Node) time.Duration
 }
 
-// Directory is gossip's hint of where the catalog's replicas are.
+// Directory is gossip's hint of where replicas are.
 type Directory interface {
 	Holders(id.Structure) []id.Node
+	Incarnations(id.Structure) map[id.Node]id.Incarnation
+	// Rebuilt lists the structures that a holder advertises with a recovery number, each with its newest incarnation.
+	Rebuilt() map[id.Structure]id.Incarnation
+	// Timeline returns this node's timeline, which is zero if the cluster was never promoted. settled is false
+	// while the node has yet to follow a later one, or takes part in a promotion.
+	Timeline() (number uint32, settled bool)
 }
 
 // ForHost makes a host the catalog's engine.
 func ForHost(h *raftgroup.Host) Engine { return hostEngine{h} }
 
 type hostEngine struct{ *raftgroup.Host }
-
-var _ interface {
-	ability.JoinExpecter
-	diskReporter
-	geneses
-	leaseReporter
-} = hostEngine{}
-
-// diskReporter is an Engine that tells whether its disk is full.
-type diskReporter interface{ DiskFull() error }
 
 func (e hostEngine) Subscribe(cfg api.SubscriptionConfig) (Subscription, error) {
 	s, err := e.Host.Subscribe(cfg)
@@ -116,7 +114,5 @@ const firstLeader id.Replica = 1
 
 // expectJoin connects a structure's creator and its first leader, because the creator will probably subscribe.
 func (e *env) expectJoin(other id.Node) {
-	if engine, ok := e.cfg.Engine.(ability.JoinExpecter); ok {
-		engine.ExpectJoin(other)
-	}
+	e.cfg.Engine.ExpectJoin(other)
 }

@@ -189,7 +189,13 @@ func (e *fakeEngine) Warn(id.Group, error)                        {}
 func (e *fakeEngine) GiveUp(id.Structure, func() bool)            {}
 func (e *fakeEngine) PassOver(id.Structure, func(uint64) bool)    {}
 
-func (e *fakeEngine) EndGroup(context.Context, id.Structure, uint64, ...id.Node) error { return nil }
+func (e *fakeEngine) Genesis(id.Group) (api.Genesis, bool) { return api.Genesis{}, false }
+func (e *fakeEngine) ExpectJoin(id.Node)                   {}
+func (e *fakeEngine) DiskFull() error                      { return nil }
+
+func (e *fakeEngine) EndGroup(context.Context, id.Structure, uint64, ...id.Node) (time.Duration, error) {
+	return 0, nil
+}
 
 func (e *fakeEngine) Lives(context.Context, id.Node, id.Structure) (id.Incarnation, error) {
 	return id.Incarnation{}, nil
@@ -213,7 +219,10 @@ func (n fakeNetwork) Call(ctx context.Context, to id.Node, method uint16, reques
 
 type fakeDirectory []id.Node
 
-func (d fakeDirectory) Holders(id.Structure) []id.Node { return d }
+func (d fakeDirectory) Holders(id.Structure) []id.Node                     { return d }
+func (fakeDirectory) Incarnations(id.Structure) map[id.Node]id.Incarnation { return nil }
+func (fakeDirectory) Rebuilt() map[id.Structure]id.Incarnation             { return nil }
+func (fakeDirectory) Timeline() (number uint32, settled bool)              { return 0, true }
 
 type wallClock struct{}
 

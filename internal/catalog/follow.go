@@ -308,9 +308,8 @@ func (f *follower) follows() bool {
 // from the disk's reserve, which is for deleting.
 func (f *follower) lacksSpaceFor(c command) error {
 	create, creates := c.(createCommand)
-	disk, known := f.cfg.Engine.(diskReporter)
-	if creates && known && len(create.members) == 1 && create.members[1] == f.cfg.Node {
-		return disk.DiskFull()
+	if creates && len(create.members) == 1 && create.members[1] == f.cfg.Node {
+		return f.cfg.Engine.DiskFull()
 	}
 	return nil
 }

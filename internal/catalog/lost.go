@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 )
 
 // ErrHeld says that a structure is not given up, since a node has a replica of it.
@@ -66,8 +65,8 @@ func (cl *client) orUnrecorded(ctx context.Context, structure id.Structure, rec 
 	var life id.Incarnation
 	timeline, _ := cl.timeline()
 	for _, h := range cl.askHolders(ctx, structure, nodes) {
-		if d, ok := cl.cfg.Directory.(ability.Rebuilds); ok && h.Err != nil {
-			h.Life = d.Incarnations(structure)[h.Node] // what it has said last
+		if h.Err != nil {
+			h.Life = cl.cfg.Directory.Incarnations(structure)[h.Node] // what it has said last
 		}
 		isAbandoned := Predates(h.Life, timeline) && rec.Abandons(h.Life, timeline, timeline) // by a promotion
 		if life.Less(h.Life) && !isAbandoned {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -93,7 +92,7 @@ func (d *livesDirectory) Rebuilt() map[id.Structure]id.Incarnation {
 	return map[id.Structure]id.Incarnation{ID: d.life}
 }
 
-var _ ability.Rebuilds = (*livesDirectory)(nil)
+func (*livesDirectory) Timeline() (number uint32, settled bool) { return 0, true }
 
 // trio is a node without the catalog (node 1), and two holders that know
 // nothing of each other (2 and 3): one that is behind, or of an old life of the

@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 )
 
 // How a replica gives way when an operator has rebuilt its group from another one.
@@ -19,11 +18,7 @@ import (
 // the old life, and take changes until then: so this waits neither for the catalog nor
 // for a turn.
 func (sw *sweeper) yieldToRebuilt() {
-	d, ok := sw.cfg.Directory.(ability.Rebuilds)
-	if !ok {
-		return
-	}
-	newest := d.Rebuilt()
+	newest := sw.cfg.Directory.Rebuilt()
 	if len(newest) == 0 {
 		return
 	}
@@ -37,7 +32,7 @@ func (sw *sweeper) yieldToRebuilt() {
 			continue // as for ever after a recovery of all structures
 		}
 		o := old{group: g.Group}
-		for node, life := range d.Incarnations(g.Group.Structure) {
+		for node, life := range sw.cfg.Directory.Incarnations(g.Group.Structure) {
 			if node != sw.cfg.Node && isLater(life, g.Group.Incarnation) {
 				o.later = append(o.later, node)
 			}

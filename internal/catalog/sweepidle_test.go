@@ -45,6 +45,7 @@ func (d *idleDirectory) Incarnations(id.Structure) map[id.Node]id.Incarnation {
 	return map[id.Node]id.Incarnation{id.Node{1}: d.catalog}
 }
 func (*idleDirectory) Rebuilt() map[id.Structure]id.Incarnation { return nil }
+func (*idleDirectory) Timeline() (number uint32, settled bool)  { return 0, true }
 
 // idleService has n replicas, a third of them leaders, of which the catalog knows all.
 func idleService(n int) (*Service, *idleEngine, *idleDirectory, *sweepState) {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 )
 
 // A promotion draws one number, its timeline. That becomes the recovery number of the catalog and of every group
@@ -18,12 +17,7 @@ const FirstTimeline = 1 << 31
 
 var errOtherTimeline = errors.New("this node has followed a promotion since the request began")
 
-func (e *env) timeline() (number uint32, settled bool) {
-	if d, ok := e.cfg.Directory.(ability.Timelines); ok {
-		return d.Timeline()
-	}
-	return 0, true
-}
+func (e *env) timeline() (number uint32, settled bool) { return e.cfg.Directory.Timeline() }
 
 // firstIndex is the lowest index of a catalog in a timeline. Two sites that are promoted without knowing of each
 // other draw different numbers, so they never give out the same birth.

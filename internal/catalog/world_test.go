@@ -74,7 +74,7 @@ func (w *world) newProcess(n *rig.Node) *process {
 	}
 	svc, err := catalog.New(catalog.Config{
 		Node: n.ID, Engine: deadlyEngine{catalog.ForHost(n.Host), p}, Network: deadlyNetwork{n.Endpoint, p},
-		Directory: w.directories[n.ID], Clock: clock{}, Random: rand.NewChaCha8(seed), Patience: patience,
+		Directory: w.directories[n.ID].(catalog.Directory), Clock: clock{}, Random: rand.NewChaCha8(seed), Patience: patience,
 		Logger: w.logger(n), Deferral: w.deferrals[n.ID], Distances: w.distances[n.ID],
 	})
 	if err != nil {
@@ -298,8 +298,12 @@ func (d deadlyEngine) DiscardPrepared(ctx context.Context, t api.Token) error {
 	return d.p.step("discard", d.p.node.ID, func() error { return d.Engine.DiscardPrepared(ctx, t) })
 }
 
-func (d deadlyEngine) EndGroup(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) error {
-	return d.p.step("end", d.p.node.ID, func() error { return d.Engine.EndGroup(ctx, s, birth, hints...) })
+func (d deadlyEngine) EndGroup(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) (ttl time.Duration, err error) {
+	err = d.p.step("end", d.p.node.ID, func() (err error) {
+		ttl, err = d.Engine.EndGroup(ctx, s, birth, hints...)
+		return err
+	})
+	return ttl, err
 }
 
 func (d deadlyEngine) RemoveEnded(ctx context.Context, g id.Group) error {

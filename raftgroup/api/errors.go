@@ -32,13 +32,13 @@ var (
 	// ErrDeleted says that the data structure was deleted.
 	ErrDeleted = errors.New("data structure was deleted")
 	// ErrRebuilt says that an operator rebuilt the structure from one replica,
-	// after its quorum was lost: commits of the old life may be missing in it.
+	// after its quorum was lost: commits of the old incarnation may be missing in it.
 	ErrRebuilt = errors.New("data structure was rebuilt from one of its replicas")
 	// ErrHistoryConflict says that two replicas contradict each other, because a disk has lost
 	// synced writes or was restored from an image.
 	ErrHistoryConflict = errors.New("replicas have conflicting histories")
 	// ErrOtherLife says that the catalog, which was rebuilt in between, knows another
-	// life of the structure than the replica here, which nobody leads: whether the
+	// incarnation of the structure than the replica here, which nobody leads: whether the
 	// one here was deleted is not known, so it is kept until an operator decides.
 	ErrOtherLife = errors.New("the catalog has another life of the data structure than this node's replica")
 	// ErrClosed says that the subscription, the host or the node is closed.

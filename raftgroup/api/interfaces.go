@@ -31,6 +31,13 @@ type LogStore interface {
 	// DropCache frees the memory that holds a group's newest entries, which nobody will
 	// read for a while. They can still be read.
 	DropCache(group uint64)
+	ReleaseCache(group, index uint64)
+	TailStart(group, last, maxBytes uint64) (uint64, error)
+	MayHaveLost(group uint64) bool
+	SegmentSpace() (used, limit int64)
+	Reserve() uint64
+	Stats() wal.Stats
+	LastHealth() error
 	// Health is nil while the store takes writes.
 	Health() error
 	// Failure is nil unless it never will again.
@@ -70,6 +77,8 @@ type Network interface {
 	// Flush lets out what Send holds back. It never blocks. A worker calls it
 	// when it has stepped some groups, or has none left to step.
 	Flush()
+	// KeepConnected connects to a node before there is a message for it. It never blocks. Its effect lasts for a minute.
+	KeepConnected(id.Node)
 	// Call asks another node's host (or this one's); see Host.HandleCall.
 	Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error)
 	// Fetch opens a stream that another node's host writes; see Host.HandleStream. If that
@@ -113,8 +122,25 @@ type Directory interface {
 	// Holders returns the live nodes that host a replica of a structure: of each incarnation the leader
 	// first, then the voters, since only so many are asked (maxAsked).
 	Holders(s id.Structure) []id.Node
-	// Publish tells the others which replicas this node hosts.
-	Publish(replicas []Hosted)
+	// Incarnations tells which incarnation of a structure each holder advertises.
+	Incarnations(id.Structure) map[id.Node]id.Incarnation
+	// PublishChanges tells the others which of this node's replicas are new, changed or gone.
+	PublishChanges(hosted []Hosted, gone []id.Group)
+	// Silent reports whether a node has stopped answering, because the list of live nodes lags.
+	Silent(id.Node) bool
+	// Hears reports whether this node has lately heard from another. Silent takes much longer to notice a cut.
+	Hears(id.Node) bool
+	// Delays reports whether the link to a node loses packets or delays messages.
+	Delays(id.Node) bool
+	// Degraded lists the nodes whose link with this one is degraded.
+	Degraded() []id.Node
+	// DownVoters lists the voting nodes that are down and expected to return, in the data centers that in selects.
+	DownVoters(in func(dataCenter string) bool) []id.Node
+	// VotingDataCenters names the data centers that have voting nodes, running or down, spelled as in Nodes.
+	VotingDataCenters() []string
+	// SkipsReplaceAfter reports whether a node is down, a live node that can take its votes runs in its place, and a
+	// group with these voters may replace it at once.
+	SkipsReplaceAfter(node id.Node, voters []id.Node) bool
 }
 
 // Hosted is one replica that a node hosts.

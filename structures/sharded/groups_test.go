@@ -180,7 +180,8 @@ func TestDeletedAsOne(t *testing.T) {
 	simulate(t, 1, 1, func(t *testing.T, c *cluster) {
 		cc, entries, backup := c.Nodes[0], c.fill(0, 10), c.backup()
 		deleteMapOnly := func() { // as nodes of feature level 1 do
-			modelrig.Is(t, modelrig.Must(node.Of(cc))(t).Catalog().DeleteStructure(c.ctx, *c.id()), nil)
+			records := modelrig.Must(node.Of(cc))(t).Catalog()
+			modelrig.Is(t, records.DeleteRecord(c.ctx, modelrig.Must(records.Locate(c.ctx, *c.id()))(t)), nil)
 		}
 		reopen := func(want []Entry[string]) {
 			t.Helper()

@@ -147,7 +147,7 @@ func (s *Subscription) loadLocked(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = export.Close() }() // it was only read
-	replay, err := raftgroup.NewEncryptedReplay(export, s.at.Cluster, s.at.Group, s.machine, s.ring)
+	replay, err := raftgroup.NewReplay(export, s.at.Cluster, s.at.Group, s.machine, s.ring)
 	s.torn = err != nil
 	if err == nil {
 		s.replay = replay

@@ -406,7 +406,7 @@ func (in *inspection) snapshots(local uint64, rec raftgroup.ReplicaRecord) (out 
 	return out, state
 }
 
-func (in *inspection) open(local uint64, ref raftgroup.SnapshotRef) ([]byte, error) {
+func (in *inspection) open(local uint64, ref snapshot.Ref) ([]byte, error) {
 	r, err := in.snaps.Open(local, ref)
 	if err != nil {
 		return nil, err

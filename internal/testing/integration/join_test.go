@@ -356,7 +356,7 @@ func TestSubscribeWhenTheDirectoryCatchesUp(t *testing.T) {
 		case <-time.After(100 * time.Millisecond):
 		}
 		// What the directory says is a hint, so it need not be true here.
-		nodeOf(t, other).Peers().Gossip().Publish([]gossip.Replica{{Group: id.Group{Structure: *unknown, Incarnation: id.Incarnation{Birth: 9}}, ID: 1, Role: peers.RoleLeader}})
+		nodeOf(t, other).Peers().Gossip().PublishChanges([]gossip.Replica{{Group: id.Group{Structure: *unknown, Incarnation: id.Incarnation{Birth: 9}}, ID: 1, Role: peers.RoleLeader}}, nil)
 		select {
 		case err := <-subscribed:
 			if err != nil {

@@ -77,7 +77,7 @@ func TestAlterConfirmsDeletion(t *testing.T) {
 		if !ok {
 			t.Fatal("no replica on the only node")
 		}
-		if err := n.Host().EndGroup(ctx, *s, g.Key().Incarnation.Birth); err != nil {
+		if _, err := n.Host().EndGroup(ctx, *s, g.Key().Incarnation.Birth); err != nil {
 			t.Fatal(err)
 		}
 		if err := a.AlterDataStructure(ctx, s, copycat.WithPreferredDataCenter("dc1")); !errors.Is(err, copycat.ErrDeleted) {

@@ -160,6 +160,9 @@ func (e endpoint) Send(to id.Node, m api.Message) error {
 // HasRoom is true: there are no queues.
 func (e endpoint) HasRoom(id.Node, id.Group, int, bool) bool { return true }
 
+// KeepConnected has nothing to do: there are no connections.
+func (e endpoint) KeepConnected(id.Node) {}
+
 // Flush has nothing to do: Send holds nothing back.
 func (e endpoint) Flush() {}
 

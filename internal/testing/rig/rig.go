@@ -38,7 +38,7 @@ type Cluster struct {
 	Wrap func(*Node) Handler
 
 	mu      sync.Mutex
-	hosted  map[id.Node][]api.Hosted
+	hosted  map[id.Node][]api.Hosted // has every node that was ever started
 	live    map[id.Node]*Node
 	leaving map[id.Node]bool
 	side    map[id.Node]int // of a partition
@@ -133,7 +133,7 @@ func (n *Node) Start() {
 	}
 	c.Net.join(n.ID, h)
 	c.mu.Lock()
-	c.live[n.ID] = n
+	c.live[n.ID], c.hosted[n.ID] = n, nil
 	c.mu.Unlock()
 	n.up = true
 	n.Host.Start()
@@ -343,8 +343,62 @@ func (d directory) Rebuilt() map[id.Structure]id.Incarnation {
 	return newest
 }
 
-func (d directory) Publish(replicas []api.Hosted) {
+func (d directory) PublishChanges(hosted []api.Hosted, gone []id.Group) {
+	stale := make(map[id.Group]bool)
+	for _, g := range gone {
+		stale[g] = true
+	}
+	for _, h := range hosted {
+		stale[h.Group] = true
+	}
 	d.c.mu.Lock()
 	defer d.c.mu.Unlock()
-	d.c.hosted[d.n.ID] = replicas
+	unchanged := slices.DeleteFunc(d.c.hosted[d.n.ID], func(h api.Hosted) bool { return stale[h.Group] })
+	d.c.hosted[d.n.ID] = append(unchanged, hosted...)
 }
+
+func (d directory) Silent(node id.Node) bool {
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	return d.c.live[node] == nil || d.c.side[node] != d.c.side[d.n.ID]
+}
+
+func (d directory) Hears(node id.Node) bool { return !d.Silent(node) }
+
+// Delays is false, and Degraded empty: the rig's loss and latency affect all links alike.
+func (directory) Delays(id.Node) bool { return false }
+func (directory) Degraded() []id.Node { return nil }
+
+// voting returns the nodes that have run and have not left.
+func (d directory) voting() []*Node {
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(d.c.Nodes), func(n *Node) bool {
+		_, ran := d.c.hosted[n.ID]
+		return !ran || d.c.leaving[n.ID]
+	})
+}
+
+func (d directory) DownVoters(in func(dataCenter string) bool) (down []id.Node) {
+	for _, n := range d.voting() {
+		if d.Silent(n.ID) && in(n.DataCenter) {
+			down = append(down, n.ID)
+		}
+	}
+	return down
+}
+
+func (d directory) VotingDataCenters() (names []string) {
+	for _, n := range d.voting() {
+		if !slices.Contains(names, n.DataCenter) {
+			names = append(names, n.DataCenter)
+		}
+	}
+	return names
+}
+
+// SkipsReplaceAfter is false: a node of the rig has no address that another could take.
+func (directory) SkipsReplaceAfter(id.Node, []id.Node) bool { return false }
+
+// Timeline is zero: the rig promotes no site.
+func (directory) Timeline() (number uint32, settled bool) { return 0, true }

@@ -54,7 +54,7 @@ func (n *node) endAndBegin(st *structure) error {
 	was := st.stage
 	switch was {
 	case deleting:
-		err := n.svc.DeleteStructure(ctx, st.id)
+		err := deleteStructure(ctx, n.svc, st.id)
 		st.last = err
 		switch {
 		case err == nil && st.stage == deleting:
@@ -107,4 +107,18 @@ func (s *Sim) settled() bool {
 		}
 	}
 	return true
+}
+
+// deleteStructure deletes a structure in the steps that a real node takes.
+func deleteStructure(ctx context.Context, s *catalog.Service, structure id.Structure) error {
+	rec, err := s.Locate(ctx, structure)
+	switch {
+	case errors.Is(err, api.ErrDeleted):
+		return nil
+	case err != nil:
+		return err
+	case len(rec.Nodes()) == 0:
+		return catalog.ErrCatalogUnavailable // it was recovered, and does not list the structure yet
+	}
+	return s.DeleteRecord(ctx, rec)
 }

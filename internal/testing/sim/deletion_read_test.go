@@ -28,7 +28,7 @@ func TestReadAfterDeletionFails(t *testing.T) {
 
 		leader.diskDelay = time.Hour
 		witness := w.clients[follower]
-		tasks{leader}.Go(func() { _ = leader.host.EndGroup(context.Background(), w.structure, 2) })
+		tasks{leader}.Go(func() { _, _ = leader.host.EndGroup(context.Background(), w.structure, 2) })
 		w.await(time.Second, "the deletion", func() bool { return witness.ended })
 		tasks{follower}.Go(func() { err = reader.Subscription().ReadBarrier(context.Background()) })
 		w.pass(tick)

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -16,24 +15,22 @@ type gossipModel interface {
 	advertised(*node) []api.Hosted
 }
 
-// fullDirectory adds the optional methods that a real node's directory has, so that the simulator takes the same paths.
+// fullDirectory makes a model of gossip an api.Directory and a catalog.Directory.
 type fullDirectory struct {
 	gossipModel
 	n *node
 }
 
-var _ ability.Directory[api.Hosted] = fullDirectory{}
-
-// Silent implements ability.Prober.
+// Silent implements api.Directory.
 func (d fullDirectory) Silent(peer id.Node) bool {
 	o := d.n.s.byID[peer]
 	return o == nil || !o.up || o.paused || d.n.s.net.cut[[2]int{d.n.number, o.number}]
 }
 
-// Hears implements ability.Contacts.
+// Hears implements api.Directory.
 func (d fullDirectory) Hears(peer id.Node) bool { return !d.Silent(peer) }
 
-// Delays implements ability.DelayedLinks. Packet loss affects all links alike.
+// Delays implements api.Directory. Packet loss affects all links alike.
 func (d fullDirectory) Delays(peer id.Node) bool {
 	return peer != d.n.id && d.n.s.net.loss >= degradingLoss
 }
@@ -41,7 +38,7 @@ func (d fullDirectory) Delays(peer id.Node) bool {
 // degradingLoss is the share of lost messages from which a link counts as degraded.
 const degradingLoss = 0.1
 
-// Degraded implements ability.DegradedLinks.
+// Degraded implements api.Directory.
 func (d fullDirectory) Degraded() (nodes []id.Node) {
 	for _, o := range d.n.s.nodes {
 		if d.Delays(o.id) {
@@ -51,7 +48,7 @@ func (d fullDirectory) Degraded() (nodes []id.Node) {
 	return nodes
 }
 
-// DownVoters implements ability.DownVoters.
+// DownVoters implements api.Directory.
 func (d fullDirectory) DownVoters(in func(dataCenter string) bool) (down []id.Node) {
 	for _, o := range d.n.s.nodes {
 		if mayReturn := !o.up && !o.gone; mayReturn && in(o.dc) {
@@ -61,7 +58,7 @@ func (d fullDirectory) DownVoters(in func(dataCenter string) bool) (down []id.No
 	return down
 }
 
-// VotingDataCenters implements ability.VotingDataCenters.
+// VotingDataCenters implements api.Directory.
 func (d fullDirectory) VotingDataCenters() (names []string) {
 	for _, o := range d.n.s.nodes {
 		if !o.gone && !slices.Contains(names, o.dc) {
@@ -71,24 +68,19 @@ func (d fullDirectory) VotingDataCenters() (names []string) {
 	return names
 }
 
-// SkipsReplaceAfter implements ability.Successors. A simulated node has no address that another could take.
+// SkipsReplaceAfter implements api.Directory. A simulated node has no address that another could take.
 func (fullDirectory) SkipsReplaceAfter(id.Node, []id.Node) bool { return false }
 
-// PublishChanges implements ability.ChangePublisher.
+// PublishChanges implements api.Directory.
 func (d fullDirectory) PublishChanges(hosted []api.Hosted, gone []id.Group) {
 	unchanged := slices.DeleteFunc(slices.Clone(d.n.hosted), func(old api.Hosted) bool {
 		return slices.Contains(gone, old.Group) || slices.ContainsFunc(hosted, func(h api.Hosted) bool { return h.Group == old.Group })
 	})
-	d.Publish(append(unchanged, hosted...))
+	d.n.hosted = append(unchanged, hosted...) // the order has no effect on a run
+	d.Publish(d.n.hosted)
 }
 
-// Publish implements api.Directory. The order of the list has no effect on a run.
-func (d fullDirectory) Publish(hosted []api.Hosted) {
-	d.n.hosted = hosted
-	d.gossipModel.Publish(hosted)
-}
-
-// Incarnations implements ability.Incarnations.
+// Incarnations implements api.Directory.
 func (d fullDirectory) Incarnations(s id.Structure) map[id.Node]id.Incarnation {
 	newest := make(map[id.Node]id.Incarnation)
 	for _, o := range d.n.s.nodes {
@@ -101,7 +93,7 @@ func (d fullDirectory) Incarnations(s id.Structure) map[id.Node]id.Incarnation {
 	return newest
 }
 
-// Rebuilt implements ability.Rebuilds.
+// Rebuilt implements catalog.Directory.
 func (d fullDirectory) Rebuilt() map[id.Structure]id.Incarnation {
 	rebuilt := make(map[id.Structure]id.Incarnation)
 	for _, o := range d.n.s.nodes {
@@ -119,7 +111,7 @@ func (d fullDirectory) Rebuilt() map[id.Structure]id.Incarnation {
 	return rebuilt
 }
 
-// Timeline implements ability.Timelines. The simulator promotes no site.
+// Timeline implements catalog.Directory. The simulator promotes no site.
 func (fullDirectory) Timeline() (number uint32, settled bool) { return 0, true }
 
 // Holders implements api.Directory.

@@ -107,6 +107,9 @@ func (e endpoint) Flush() {}
 // HasRoom leaves it to Send, where chance decides.
 func (e endpoint) HasRoom(id.Node, id.Group, int, bool) bool { return true }
 
+// KeepConnected has nothing to do: there are no connections.
+func (e endpoint) KeepConnected(id.Node) {}
+
 // Call asks another node. What it does there is that node's own task: it goes
 // on when the caller is gone, waits while the node is paused, and its answer
 // may be lost.

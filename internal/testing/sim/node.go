@@ -331,7 +331,7 @@ func (n *node) disk() vfs.FS {
 }
 
 // directory is gossip as the node sees it.
-func (n *node) directory() api.Directory {
+func (n *node) directory() fullDirectory {
 	if n.s.town != nil {
 		return fullDirectory{gossip{n}, n}
 	}

@@ -147,7 +147,7 @@ func (w *delayWorkload) create(ctx context.Context, n *node, delay time.Duration
 
 func (w *delayWorkload) recreate(ctx context.Context, n *node, delay time.Duration) {
 	birth := w.watch.lives(w.structure.id)
-	if n.svc.DeleteStructure(ctx, w.structure.id) == nil {
+	if deleteStructure(ctx, n.svc, w.structure.id) == nil {
 		w.seen["deletions"]++
 		w.histories.deleted(birth, w.now)
 		_ = w.create(ctx, n, delay)

@@ -63,8 +63,8 @@ func TestDeleteDuringAPartition(t *testing.T) {
 
 	heal := s.isolate(s.nodes[2])
 	tell("node 3 is cut off")
-	tell("deleted: %v", on(s.nodes[0], func(ctx context.Context) error { return s.nodes[0].svc.DeleteStructure(ctx, st.id) }))
-	tell("deleted again: %v", on(s.nodes[1], func(ctx context.Context) error { return s.nodes[1].svc.DeleteStructure(ctx, st.id) }))
+	tell("deleted: %v", on(s.nodes[0], func(ctx context.Context) error { return deleteStructure(ctx, s.nodes[0].svc, st.id) }))
+	tell("deleted again: %v", on(s.nodes[1], func(ctx context.Context) error { return deleteStructure(ctx, s.nodes[1].svc, st.id) }))
 	pass(40 * time.Second)
 	tell("%s", held())
 	late := on(s.nodes[1], func(ctx context.Context) error {

@@ -52,7 +52,7 @@ func (d gossip) advertised(o *node) []api.Hosted {
 	return nil
 }
 
-// Publish implements api.Directory.
+// Publish implements gossipModel.
 func (d gossip) Publish(hosted []api.Hosted) {
 	n, t := d.n, d.n.s.town
 	n.lists++

@@ -163,7 +163,7 @@ func (t *town) demolishOnce(n *node, st *structure, anewToo bool) error {
 	defer cancel()
 	switch st.stage {
 	case deleting:
-		err := n.svc.DeleteStructure(ctx, st.id)
+		err := deleteStructure(ctx, n.svc, st.id)
 		if st.last = err; err != nil {
 			if ctx.Err() != nil || passing(err) {
 				return nil

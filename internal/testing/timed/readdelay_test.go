@@ -332,7 +332,7 @@ func TestDeletionWaitsForCachedReads(t *testing.T) {
 				}
 				ctx, cancel := context.WithTimeout(c.ctx(), 100*time.Millisecond)
 				defer cancel()
-				if err := c.Nodes[0].Host.EndGroup(ctx, c.structure, 2); err == nil {
+				if _, err := c.Nodes[0].Host.EndGroup(ctx, c.structure, 2); err == nil {
 					t.Error("the deletion did not wait")
 				}
 				c.Wait(3*time.Second, "the deletion, without its caller", func() bool { return c.Nodes[0].Host.Groups()[0].Deleted })
@@ -341,7 +341,8 @@ func TestDeletionWaitsForCachedReads(t *testing.T) {
 				if all[2].ReadBarrier(ctx) == nil {
 					t.Error("a read succeeded after the deletion")
 				}
-				c.must(c.Nodes[0].Host.EndGroup(c.ctx(), c.structure, 2))
+				_, err := c.Nodes[0].Host.EndGroup(c.ctx(), c.structure, 2)
+				c.must(err)
 			})
 		})
 	}

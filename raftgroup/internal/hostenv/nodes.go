@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
@@ -35,38 +34,13 @@ func (e *Env) LiveNodes() []api.Node {
 	return nodes
 }
 
-// DegradedNodes returns the nodes whose link with this one is degraded, if the directory knows.
-func (c *Config) DegradedNodes() []id.Node {
-	if links, ok := c.Directory.(ability.DegradedLinks); ok {
-		return links.Degraded()
-	}
-	return nil
-}
-
-// DownVoters is that of ability.DownVoters, if the directory has it.
-func (c *Config) DownVoters(in func(dataCenter string) bool) []id.Node {
-	if directory, ok := c.Directory.(ability.DownVoters); ok {
-		return directory.DownVoters(in)
-	}
-	return nil
-}
-
-// VotingDataCenters is that of ability.VotingDataCenters, if the directory has it.
-func (c *Config) VotingDataCenters() []string {
-	if directory, ok := c.Directory.(ability.VotingDataCenters); ok {
-		return directory.VotingDataCenters()
-	}
-	return nil
-}
-
-// SkipsReplaceAfter is that of ability.Successors, if the directory has it.
+// SkipsReplaceAfter asks the directory about a member of a group.
 func (c *Config) SkipsReplaceAfter(node id.Node, st *grouplog.State) bool {
 	var voters []id.Node
 	for _, r := range slices.Concat(st.Conf.GetVoters(), st.Conf.GetVotersOutgoing()) {
 		voters = append(voters, st.Members[id.Replica(r)])
 	}
-	directory, ok := c.Directory.(ability.Successors)
-	return ok && directory.SkipsReplaceAfter(node, voters)
+	return c.Directory.SkipsReplaceAfter(node, voters)
 }
 
 // Sources orders who may have a snapshot: those in this node's data center

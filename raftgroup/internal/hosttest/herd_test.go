@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/snapshot"
 )
 
 // TestHerdJoins: more nodes subscribe at the same moment than a group keeps ReplicaIDs open for. They
@@ -133,7 +134,7 @@ func TestBusyHolderHasNotLostItsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := found(t, 1)
 		f.join(t)
-		held := func(n *rig.Node) raftgroup.SnapshotRef { return n.Host.Groups()[0].Snapshot }
+		held := func(n *rig.Node) snapshot.Ref { return n.Host.Groups()[0].Snapshot }
 		f.Wait(time.Minute, "a learner", func() bool { return len(f.Nodes[0].Host.Groups()[0].Learners) == 1 })
 		var busy atomic.Bool
 		busy.Store(true)

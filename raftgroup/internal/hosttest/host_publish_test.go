@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -19,11 +20,11 @@ type toldDirectory struct {
 	last []api.Hosted
 }
 
-func (d *toldDirectory) Publish(replicas []api.Hosted) {
+func (d *toldDirectory) PublishChanges(hosted []api.Hosted, gone []id.Group) {
 	d.mu.Lock()
-	d.last = replicas
+	d.last = hosted
 	d.mu.Unlock()
-	d.Directory.Publish(replicas)
+	d.Directory.PublishChanges(hosted, gone)
 }
 
 // blockingLog keeps the step of a replica waiting that writes entries.

@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/snapshot"
 )
 
 // What tests from outside reach that no user can: things that only a fault or
@@ -119,7 +120,7 @@ func discardAfter(h *raftgroup.Host, token api.Token, f func()) error {
 }
 
 // snapshotMade has a replica hear of a snapshot that a subscription of it has stored.
-func snapshotMade(h *raftgroup.Host, s id.Structure, ref raftgroup.SnapshotRef) error {
+func snapshotMade(h *raftgroup.Host, s id.Structure, ref snapshot.Ref) error {
 	g, ok := replicaOf(h, s)
 	if !ok {
 		return api.ErrUnknownGroup

@@ -363,7 +363,7 @@ func TestLeaderIsAskedPastADeafNode(t *testing.T) {
 		var err error
 		for range 2 {
 			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
-			err = c.Nodes[3].Host.EndGroup(ctx, s, st.Group.Incarnation.Birth, first.ID)
+			_, err = c.Nodes[3].Host.EndGroup(ctx, s, st.Group.Incarnation.Birth, first.ID)
 			cancel()
 		}
 		if err != nil {

@@ -23,7 +23,7 @@ func TestReadDelayBesideFaults(t *testing.T) {
 			t.Fatal(err)
 		}
 		openPile(t, n, s).growUntilFull(t)
-		if err := n.Host.EndGroup(ctx, s, 2); err != nil {
+		if _, err := n.Host.EndGroup(ctx, s, 2); err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -75,7 +75,7 @@ func TestEndGroup(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for range 2 { // the second time changes nothing
-			if err := c.Nodes[3].Host.EndGroup(ctx, s, born); err != nil {
+			if _, err := c.Nodes[3].Host.EndGroup(ctx, s, born); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -126,7 +126,7 @@ func TestEndOfWhatIsAway(t *testing.T) {
 		j.propose("b", 10)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
-		if err := c.Nodes[0].Host.EndGroup(ctx, s, birth(t, c.Nodes[2], s)); err != nil {
+		if _, err := c.Nodes[0].Host.EndGroup(ctx, s, birth(t, c.Nodes[2], s)); err != nil {
 			t.Fatal(err)
 		}
 		key := id.Group{Structure: s, Incarnation: id.Incarnation{Birth: birth(t, c.Nodes[2], s)}}
@@ -201,7 +201,7 @@ func TestAlterAfterCreatedAnew(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		born := birth(t, c.Nodes[0], s)
-		if err := c.Nodes[0].Host.EndGroup(ctx, s, born); err != nil {
+		if _, err := c.Nodes[0].Host.EndGroup(ctx, s, born); err != nil {
 			t.Fatal(err)
 		}
 		next := c.Genesis(s, 1, api.Options{Voters: 1})
@@ -242,7 +242,7 @@ func TestProposedAfterTheEnd(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := c.Nodes[0].Host.EndGroup(ctx, s, birth(t, c.Nodes[0], s)); err != nil {
+		if _, err := c.Nodes[0].Host.EndGroup(ctx, s, birth(t, c.Nodes[0], s)); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
@@ -303,7 +303,7 @@ func TestDeleteWithOldHints(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := c.Nodes[1].Host.EndGroup(ctx, s, birth(t, c.Nodes[0], s), hints...); err != nil {
+		if _, err := c.Nodes[1].Host.EndGroup(ctx, s, birth(t, c.Nodes[0], s), hints...); err != nil {
 			t.Error(err)
 		}
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -80,7 +81,7 @@ func TestRepairAmidATransfer(t *testing.T) {
 			return nil, errors.New("the test says that it is busy")
 		})
 		r.victim.Start()
-		held := func(n *rig.Node) (ref raftgroup.SnapshotRef) {
+		held := func(n *rig.Node) (ref snapshot.Ref) {
 			if g, here := n.Host.Group(rig.Structure(9)); here {
 				ref = g.Status().Snapshot
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -47,7 +48,7 @@ func newLagging(t *testing.T, seed uint64) *lagging {
 }
 
 // snap returns which snapshot a node holds.
-func (l *lagging) snap(node int) raftgroup.SnapshotRef {
+func (l *lagging) snap(node int) snapshot.Ref {
 	return l.Nodes[node].Host.Groups()[0].Snapshot
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/snapshot"
 )
 
 // slowFetches has each of the third member's transfers take until there is a newer snapshot.
@@ -346,7 +347,7 @@ func TestSnapshotIsFoundAfterAll(t *testing.T) {
 		}
 		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: 100})
 		subscribe(t, holder, api.SubscriptionConfig{Structure: s}).propose("a", 150)
-		held := func(n *rig.Node) raftgroup.SnapshotRef { return n.Host.Groups()[0].Snapshot }
+		held := func(n *rig.Node) snapshot.Ref { return n.Host.Groups()[0].Snapshot }
 		c.Wait(time.Minute, "both to have the snapshot", func() bool { return held(other).Index > 0 && held(other) == held(holder) })
 		other.Stop()
 		damageAt(t, holder, held(holder), 100)

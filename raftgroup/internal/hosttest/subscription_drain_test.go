@@ -254,7 +254,7 @@ func TestDrainOfWhatIsDeleted(t *testing.T) {
 				if how == "replica gone, then deleted" {
 					d.remove()
 				}
-				if err := c.Nodes[0].Host.EndGroup(ctx, d.s, key.Incarnation.Birth); err != nil {
+				if _, err := c.Nodes[0].Host.EndGroup(ctx, d.s, key.Incarnation.Birth); err != nil {
 					t.Fatal(err)
 				}
 				switch how {

@@ -61,7 +61,7 @@ func TestReaderBehindADeletion(t *testing.T) {
 				c.Wait(time.Minute, "its commit", func() bool { return writer.count() > i })
 			}
 			key := id.Group{Structure: s, Incarnation: id.Incarnation{Birth: birth(t, n, s)}}
-			if err := n.Host.EndGroup(t.Context(), s, key.Incarnation.Birth); err != nil {
+			if _, err := n.Host.EndGroup(t.Context(), s, key.Incarnation.Birth); err != nil {
 				t.Fatal(err)
 			}
 			writer.ended(c, api.ErrDeleted)

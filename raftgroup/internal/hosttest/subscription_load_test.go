@@ -27,12 +27,12 @@ import (
 )
 
 // damage flips a bit in the user's bytes of a snapshot that a node holds.
-func damage(t *testing.T, n *rig.Node, ref raftgroup.SnapshotRef) {
+func damage(t *testing.T, n *rig.Node, ref snapshot.Ref) {
 	t.Helper()
 	damageAt(t, n, ref, ref.Size-150)
 }
 
-func damageAt(t *testing.T, n *rig.Node, ref raftgroup.SnapshotRef, offset int64) {
+func damageAt(t *testing.T, n *rig.Node, ref snapshot.Ref, offset int64) {
 	t.Helper()
 	name := fmt.Sprintf("snapshots/%016x/%016x-%016x-%x.snap", 1, ref.Commits, ref.Index, ref.Checksum)
 	if err := n.FS.FlipBit(name, offset, 1); err != nil {
@@ -41,7 +41,7 @@ func damageAt(t *testing.T, n *rig.Node, ref raftgroup.SnapshotRef, offset int64
 }
 
 // held waits until all nodes hold a snapshot of more than so many commits.
-func held(c *rig.Cluster, commits uint64) raftgroup.SnapshotRef {
+func held(c *rig.Cluster, commits uint64) snapshot.Ref {
 	c.T.Helper()
 	c.Wait(time.Minute, "a snapshot everywhere", func() bool {
 		for _, n := range c.Nodes {

@@ -297,7 +297,7 @@ func TestRestoreThatNeverSucceeds(t *testing.T) {
 			late.subscribe(c.Nodes[1], s)
 			time.Sleep(10 * time.Second)
 			if deleted {
-				if err := c.Nodes[0].Host.EndGroup(t.Context(), s, birth(t, c.Nodes[0], s)); err != nil {
+				if _, err := c.Nodes[0].Host.EndGroup(t.Context(), s, birth(t, c.Nodes[0], s)); err != nil {
 					t.Fatal(err)
 				}
 			} else {
@@ -369,7 +369,7 @@ func TestBarrierOfWhatIsDeleted(t *testing.T) {
 				}
 			}()
 		}
-		if err := c.Nodes[0].Host.EndGroup(t.Context(), s, birth(t, c.Nodes[0], s)); err != nil {
+		if _, err := c.Nodes[0].Host.EndGroup(t.Context(), s, birth(t, c.Nodes[0], s)); err != nil {
 			t.Fatal(err)
 		}
 		for range ls {
@@ -442,7 +442,7 @@ func TestProposedWhileItIsDeleted(t *testing.T) {
 		}()
 		within, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := c.Nodes[1].Host.EndGroup(within, s, birth(t, c.Nodes[1], s)); err != nil {
+		if _, err := c.Nodes[1].Host.EndGroup(within, s, birth(t, c.Nodes[1], s)); err != nil {
 			t.Fatal(err)
 		}
 		c.Net.Heal()

@@ -212,7 +212,7 @@ func TestDeletedWhileASnapshotIsDue(t *testing.T) {
 			t.Fatalf("%d changes before the nil", read)
 		}
 		key := id.Group{Structure: s, Incarnation: id.Incarnation{Birth: birth(t, n, s)}}
-		if err := n.Host.EndGroup(t.Context(), s, key.Incarnation.Birth); err != nil {
+		if _, err := n.Host.EndGroup(t.Context(), s, key.Incarnation.Birth); err != nil {
 			t.Fatal(err)
 		}
 		if err := n.Host.RemoveEnded(t.Context(), key); err != nil {

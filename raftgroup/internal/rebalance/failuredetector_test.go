@@ -34,7 +34,7 @@ func TestStoppedOnceIsNotStuck(t *testing.T) {
 // It is not given up after the minutes that a learner has.
 func TestPromotedLearnerHasAVotersTime(t *testing.T) {
 	t.Parallel()
-	g := &pass{View: View{Config: &hostenv.Config{}, Now: time.Unix(1, 0)}}
+	g := &pass{View: View{Config: &hostenv.Config{Directory: fixture.Alone{}}, Now: time.Unix(1, 0)}}
 	var b Rebalancer
 	for _, learner := range []bool{true, false} {
 		b.trackProgress(g, 2, &Progress{Match: 5, IsLearner: learner, State: tracker.StateReplicate}, true, 6)
@@ -49,7 +49,7 @@ func TestPromotedLearnerHasAVotersTime(t *testing.T) {
 func TestRestEndsTheWaits(t *testing.T) {
 	t.Parallel()
 	v := View{
-		Now: fixture.T0, Probes: idleNode{}, Self: 1, Config: new(hostenv.WithDefaults(hostenv.Config{})), Nodes: []api.Node{{ID: fixture.NodeN(1), Capacity: 1}},
+		Now: fixture.T0, Probes: idleNode{}, Self: 1, Config: new(hostenv.WithDefaults(hostenv.Config{Directory: fixture.Alone{}})), Nodes: []api.Node{{ID: fixture.NodeN(1), Capacity: 1}},
 		State: grouplog.NewState(id.Group{}, map[id.Replica]id.Node{1: fixture.NodeN(1)}, grouplog.Options{}.WithDefaults()),
 	}
 	b := new(Rebalancer)
@@ -67,7 +67,7 @@ func TestNoRestBeforeTheGracePeriodHasBegun(t *testing.T) {
 	t.Parallel()
 	members := map[id.Replica]id.Node{1: fixture.NodeN(1), 2: fixture.NodeN(2), 3: fixture.NodeN(3)}
 	v := View{
-		Now: fixture.T0, Probes: idleNode{}, Self: 1, Config: new(hostenv.WithDefaults(hostenv.Config{})), Log: slog.New(slog.DiscardHandler),
+		Now: fixture.T0, Probes: idleNode{}, Self: 1, Config: new(hostenv.WithDefaults(hostenv.Config{Directory: fixture.Alone{}})), Log: slog.New(slog.DiscardHandler),
 		State: grouplog.NewState(id.Group{}, members, grouplog.Options{}.WithDefaults()),
 	}
 	for r := id.Replica(1); r <= 3; r++ {

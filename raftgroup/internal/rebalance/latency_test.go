@@ -34,7 +34,7 @@ func TestAcknowledgedWriteShowsThatAVoterCanLead(t *testing.T) {
 			members := map[id.Replica]id.Node{1: fixture.NodeN(1), 2: fixture.NodeN(2), 3: fixture.NodeN(3)}
 			v := View{
 				Now: fixture.T0, Probes: farFirstNode{}, Self: 1, Log: slog.New(slog.DiscardHandler),
-				Config:  new(hostenv.WithDefaults(hostenv.Config{Node: members[1], Distant: func(id.Node) bool { return true }})),
+				Config:  new(hostenv.WithDefaults(hostenv.Config{Directory: fixture.Alone{}, Node: members[1], Distant: func(id.Node) bool { return true }})),
 				State:   grouplog.NewState(id.Group{}, members, grouplog.Options{}.WithDefaults()),
 				Centers: map[id.Node]string{members[1]: "far", members[2]: "home", members[3]: "near"},
 			}

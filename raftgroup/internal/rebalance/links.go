@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/majority"
 )
 
@@ -22,17 +21,16 @@ type linkTracker struct {
 	trying bool      // no other replica has led since
 }
 
-// isDelayed reports whether the link to a member is degraded, if the directory knows.
+// isDelayed reports whether the link to a member is degraded.
 func (g *pass) isDelayed(r id.Replica) bool {
-	links, ok := g.Config.Directory.(ability.DelayedLinks)
-	return ok && links.Delays(g.State.Members[r])
+	return g.Config.Directory.Delays(g.State.Members[r])
 }
 
 // degradedNodes returns the nodes that placement must not make the leader. Degraded links do not count if each commit
 // needs one anyway, because the fault is then more likely the leader's own.
 // A leader that must go, as in a drain, still takes one of them if there is no other successor.
 func (g *pass) degradedNodes() []id.Node {
-	nodes := g.Config.DegradedNodes()
+	nodes := g.Config.Directory.Degraded()
 	if len(nodes) > 0 && g.needsLinks(func(r id.Replica) bool { return slices.Contains(nodes, g.State.Members[r]) }) {
 		nodes = nil
 	}

@@ -30,7 +30,7 @@ func listedGroup(uptime time.Duration) View {
 	members := map[id.Replica]id.Node{1: fixture.NodeN(1), 2: fixture.NodeN(2), 3: fixture.NodeN(3)}
 	v := View{
 		Now: fixture.T0, Probes: upFor{uptime: uptime}, Self: 1, Log: slog.New(slog.DiscardHandler),
-		Config: new(hostenv.WithDefaults(hostenv.Config{Node: members[1], ReplaceAfter: time.Minute})),
+		Config: new(hostenv.WithDefaults(hostenv.Config{Directory: fixture.Alone{}, Node: members[1], ReplaceAfter: time.Minute})),
 		State:  grouplog.NewState(id.Group{}, members, grouplog.Options{VoterDataCenters: []string{"a", "b", "c", "d"}}),
 		Nodes: []api.Node{
 			{ID: members[1], DataCenter: "a"}, {ID: members[2], DataCenter: "c"}, {ID: members[3], DataCenter: "d"}, {ID: fixture.NodeN(4), DataCenter: "b"},

@@ -41,7 +41,7 @@ func chosenSite(sites string, near time.Duration, writes, reads calls, changes .
 		v.Nodes = append(v.Nodes, api.Node{ID: node, DataCenter: string(site), Capacity: 1})
 		v.Progress = append(v.Progress, Progress{Replica: r, State: tracker.StateReplicate, Active: true, HasLog: true, Current: true})
 	}
-	v.Config = new(hostenv.WithDefaults(hostenv.Config{Node: members[1], Distant: func(id.Node) bool { return true }}))
+	v.Config = new(hostenv.WithDefaults(hostenv.Config{Directory: fixture.Alone{}, Node: members[1], Distant: func(id.Node) bool { return true }}))
 	v.State = grouplog.NewState(id.Group{}, members, grouplog.Options{}.WithDefaults())
 	for _, change := range changes {
 		change(&v)

@@ -225,7 +225,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		Move:              b.wantedMove(g),
 		Degraded:          g.degradedNodes(),
 		WriteWaits:        func() map[id.Replica]time.Duration { return b.successorWaits(g) },
-		DownVoters:        g.Config.DownVoters,
+		DownVoters:        g.Config.Directory.DownVoters,
 		MayMove:           !b.betterSince.IsZero() && g.Now.Sub(b.betterSince) >= min(g.Config.ReplaceAfter, maxMoveWait),
 		LeadElsewhereLong: !b.leadElsewhereSince.IsZero() && g.Now.Sub(b.leadElsewhereSince) >= leadElsewhereTime,
 		NoSpareLong:       !b.noSpareSince.IsZero() && g.Now.Sub(b.noSpareSince) >= min(g.Config.ReplaceAfter, spareTimeout),
@@ -233,7 +233,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 	v.MayRespread = !b.betterSince.IsZero() && g.Now.Sub(b.betterSince) >= min(g.Config.ReplaceAfter, respreadWait)
 	if len(st.Options.VoterDataCenters) > 0 {
 		v.IsSteady = func(node id.Node) bool { return g.Probes.Uptime(node) >= min(g.Config.ReplaceAfter, maxMoveWait) }
-		v.VotingDataCenters = g.Config.VotingDataCenters
+		v.VotingDataCenters = g.Config.Directory.VotingDataCenters
 	}
 	var switchOver bool
 	if v.Options.PreferredDataCenter, switchOver = g.preferred(); switchOver {

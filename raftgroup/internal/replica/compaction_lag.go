@@ -20,19 +20,18 @@ type laggards struct {
 
 // keep lowers a compaction index for those readers, as far as the node can afford it.
 func (l *laggards) keep(g *Replica, index uint64) uint64 {
-	log, ok := g.host.Log.(spaceLog)
-	if !ok || g.host.FixedTail {
+	if g.host.FixedTail {
 		return index
 	}
 	kept := index
-	if horizon, err := g.lagHorizon(log); err == nil && horizon < index {
+	if horizon, err := g.lagHorizon(); err == nil && horizon < index {
 		readers, until := l.readers(g, horizon)
 		kept = readers.Keep(index, func(from, limit uint64) bool {
 			if !g.snapshotFacts().HasSpaceForLog(g.state.Announced.Ref.Size) {
 				return false
 			}
 			g.host.longLogs.add(g)
-			bytes := retention.BytesAfter(from, func(bytes uint64) (uint64, error) { return log.TailStart(g.localID, index, bytes) })
+			bytes := retention.BytesAfter(from, func(bytes uint64) (uint64, error) { return g.host.Log.TailStart(g.localID, index, bytes) })
 			return g.host.lagBudget.Reserve(g.localID, bytes, limit)
 		})
 		g.host.lagReviews.Set(g, until)
@@ -44,8 +43,8 @@ func (l *laggards) keep(g *Replica, index uint64) uint64 {
 }
 
 // lagHorizon returns the oldest position at which a reader is only a little behind.
-func (g *Replica) lagHorizon(log spaceLog) (uint64, error) {
-	return retention.Horizon(g.state.Index, func(bytes uint64) (uint64, error) { return log.TailStart(g.localID, g.state.Index, bytes) })
+func (g *Replica) lagHorizon() (uint64, error) {
+	return retention.Horizon(g.state.Index, func(bytes uint64) (uint64, error) { return g.host.Log.TailStart(g.localID, g.state.Index, bytes) })
 }
 
 func (l *laggards) release(g *Replica) {

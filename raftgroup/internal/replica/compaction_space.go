@@ -1,12 +1,10 @@
 package replica
 
 import (
-	"math"
 	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
-	"github.com/copycat-replication/copycat/wal"
 )
 
 // spaceLow says that the node can no longer afford long logs.
@@ -77,19 +75,10 @@ func (l *extendedLogs) watch(h *Runtime) {
 	}
 }
 
-// segmentedLog is an optional part of api.LogStore.
-type segmentedLog interface{ SegmentSpace() (used, limit int64) }
-
-var _ segmentedLog = (*wal.Log)(nil)
-
 // walHeadroom returns how much the WAL's segments may grow beside extended logs, which may be negative. The last quarter
 // before entries move to the cold store is left for what is written while the replicas fetch their snapshots.
 func (h *Runtime) walHeadroom() int64 {
-	log, ok := h.Log.(segmentedLog)
-	if !ok {
-		return math.MaxInt64
-	}
-	used, limit := log.SegmentSpace()
+	used, limit := h.Log.SegmentSpace()
 	return limit/4*3 - used
 }
 
@@ -104,11 +93,7 @@ func (h *Runtime) logBytes(now time.Time) uint64 {
 	if last := h.logSize.Load(); last != nil && now.Sub(last.at).Abs() < h.TickInterval {
 		return last.bytes
 	}
-	log, ok := h.Log.(spaceLog)
-	if !ok {
-		return 0
-	}
-	stats := log.Stats()
+	stats := h.Log.Stats()
 	size := &logSize{bytes: uint64(stats.SegmentBytes) + stats.ColdBytes, at: now}
 	h.logSize.Store(size)
 	return size.bytes

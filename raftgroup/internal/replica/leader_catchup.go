@@ -82,18 +82,17 @@ func (g *Replica) isSnapshotShorter(answer *raftpb.Message) bool {
 	if sent >= held.Index {
 		return false
 	}
-	log, ok := g.host.Log.(spaceLog)
 	listed := grouplog.InConf(g.store.offer.GetMetadata().GetConfState(), member)
-	if !ok || !listed || g.leader.canRelayFrom(g, member, sent) {
+	if !listed || g.leader.canRelayFrom(g, member, sent) {
 		return false
 	}
-	if start, err := log.TailStart(g.localID, held.Index, uint64(held.Size)); err != nil || sent >= start {
+	if start, err := g.host.Log.TailStart(g.localID, held.Index, uint64(held.Size)); err != nil || sent >= start {
 		return false
 	}
 	if g.host.Files.WriteTime(held.Size) > g.election() && !g.commitsWithout(member) {
 		return false // writes would wait for SnapshotBandwidth, which does not limit the log
 	}
-	horizon, err := g.lagHorizon(log)
+	horizon, err := g.lagHorizon()
 	return err == nil && sent < horizon || g.hasOnlyNewSubscribers(g.state.Members[id.Replica(member)])
 }
 

@@ -18,15 +18,18 @@ const maxHiddenWait = 500 * time.Millisecond
 // recordOverhead is about what an export adds to the data of an entry.
 const recordOverhead = 24
 
-// LogRun is raftgroup.LogRun, which documents the fields.
+// LogRun is a run of a group's committed entries, which continues an export.
 type LogRun struct {
-	Index, Commits    uint64
-	Options           []byte
-	Bytes             int64
-	Keys              []api.KeyID
+	// Index is the end of the committed log. Commits, Options, Bytes, Keys and ReadDelay are as of that index.
+	Index, Commits uint64
+	Options        []byte      // an encoded grouppb.Options
+	Bytes          int64       // the approximate size of an export
+	Keys           []api.KeyID // that replicas may still need, oldest first
+	// Hidden, unless it is zero, is how long the read delay still hides Index. Entries is then empty.
 	ReadDelay, Hidden time.Duration
-	Entries           []byte
-	Last              uint64
+	// Entries has the format of an export's log, and ends with the entry Last.
+	Entries []byte
+	Last    uint64
 }
 
 // ReadLog implements raftgroup.Host.ReadLog. It runs outside the step.

@@ -125,8 +125,7 @@ func (g *Replica) allowReserve(size, margin int64) {
 
 // storesMoreThan reports whether replacing this replica's snapshot and log by a snapshot of a size frees space.
 func (g *Replica) storesMoreThan(size int64) bool {
-	log, ok := g.host.Log.(spaceLog)
-	if !ok || g.host.ReclaimBytes < 0 || g.rn == nil {
+	if g.host.ReclaimBytes < 0 || g.rn == nil {
 		return false
 	}
 	lacking := size + max(slack(&g.host.Config, g.state), size/16) - g.snaps.Held().Size
@@ -134,7 +133,7 @@ func (g *Replica) storesMoreThan(size int64) bool {
 		return true
 	}
 	first, err := g.store.FirstIndex()
-	start, serr := log.TailStart(g.localID, g.lastIndex, uint64(lacking))
+	start, serr := g.host.Log.TailStart(g.localID, g.lastIndex, uint64(lacking))
 	return err == nil && serr == nil && start >= first
 }
 
@@ -155,8 +154,7 @@ func tailBytes(slack, snapshotSize int64) uint64 { return uint64(max(slack, snap
 // trim drops the previous snapshot, and the log before the held one beyond tailBytes.
 func (r *reclaimer) trim(g *Replica) {
 	held := g.snaps.Held()
-	log, ok := g.host.Log.(spaceLog)
-	if g.store.trim = trimDone; !ok || held.Index == 0 {
+	if g.store.trim = trimDone; held.Index == 0 {
 		return
 	}
 	// After a restart, the record may name a previous file that is gone. Dropping it again would only remove what has
@@ -165,7 +163,7 @@ func (r *reclaimer) trim(g *Replica) {
 		g.carryOut(g.snaps.DropPrevious())
 	}
 	first, err := g.store.FirstIndex()
-	want, serr := log.TailStart(g.localID, held.Index, tailBytes(slack(&g.host.Config, g.state), held.Size))
+	want, serr := g.host.Log.TailStart(g.localID, held.Index, tailBytes(slack(&g.host.Config, g.state), held.Size))
 	if err != nil || serr != nil {
 		return
 	}

@@ -153,11 +153,9 @@ func (h snapshotHint) handle(g *Replica) {
 
 // watchDisk publishes whether the disk was full when the log store last looked.
 func (h *Runtime) watchDisk() {
-	if log, ok := h.Log.(spaceLog); ok {
-		full := errors.Is(log.LastHealth(), wal.ErrDiskFull)
-		if h.DiskFull.Store(full); !full {
-			h.borrowed.Store(0)
-		}
+	full := errors.Is(h.Log.LastHealth(), wal.ErrDiskFull)
+	if h.DiskFull.Store(full); !full {
+		h.borrowed.Store(0)
 	}
 }
 
@@ -166,20 +164,9 @@ const callersShare = 6
 
 // borrow takes bytes from the node's budget for callers, unless that is used up.
 func (h *Runtime) borrow(n int64) bool {
-	log, ok := h.Log.(spaceLog)
-	if !ok || h.borrowed.Load()+n > int64(log.Reserve()/callersShare) {
+	if h.borrowed.Load()+n > int64(h.Log.Reserve()/callersShare) {
 		return false
 	}
 	h.borrowed.Add(n)
 	return true
 }
-
-// spaceLog is an optional part of api.LogStore.
-type spaceLog interface {
-	LastHealth() error
-	Reserve() uint64
-	Stats() wal.Stats
-	TailStart(group, last, maxBytes uint64) (uint64, error)
-}
-
-var _ spaceLog = (*wal.Log)(nil)

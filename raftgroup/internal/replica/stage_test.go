@@ -55,6 +55,7 @@ type stage struct {
 
 // stageNode is a node; its disk outlives its processes.
 type stageNode struct {
+	fixture.NoHints
 	s     *stage
 	n     int
 	id    id.Node
@@ -416,5 +417,3 @@ func (n *stageNode) Holders(id.Structure) []id.Node {
 	}
 	return out
 }
-
-func (*stageNode) Publish([]api.Hosted) {}

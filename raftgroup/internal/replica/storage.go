@@ -89,16 +89,10 @@ func (s *groupStorage) Snapshot() (*raftpb.Snapshot, error) {
 	return s.offer, nil
 }
 
-// cacheReleaser is an optional part of api.LogStore.
-type cacheReleaser interface{ ReleaseCache(group, index uint64) }
-
-var _ cacheReleaser = (*wal.Log)(nil)
-
 // releaseCache tells the log store how far the replica, its subscriptions and its replicating followers have read.
 func (s *groupStorage) releaseCache(g *Replica) {
-	log, ok := s.log.(cacheReleaser)
 	passed := g.state.Index
-	if !ok || passed == s.released {
+	if passed == s.released {
 		return
 	}
 	for _, sub := range g.sessions.subs {
@@ -112,7 +106,7 @@ func (s *groupStorage) releaseCache(g *Replica) {
 		})
 	}
 	s.released = passed
-	log.ReleaseCache(s.group, passed)
+	s.log.ReleaseCache(s.group, passed)
 }
 
 // onceReader reads a part of the log that nobody else is likely to read.

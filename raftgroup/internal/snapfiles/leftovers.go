@@ -5,13 +5,7 @@ import (
 
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/snapshot"
-	"github.com/copycat-replication/copycat/wal"
 )
-
-// lossyLog is an optional part of api.LogStore.
-type lossyLog interface{ MayHaveLost(local uint64) bool }
-
-var _ lossyLog = (*wal.Log)(nil)
 
 // LeftFiles are the snapshot files of a replica that an earlier process has left.
 type LeftFiles struct {
@@ -33,9 +27,8 @@ func FindFiles(log api.LogStore, snaps *snapshot.Store) (found []LeftFiles, _ er
 	for _, s := range log.Suspects() {
 		known[s.Group] = true
 	}
-	losses, _ := log.(lossyLog)
 	for _, local := range all {
-		if !known[local] && losses != nil && losses.MayHaveLost(local) {
+		if !known[local] && log.MayHaveLost(local) {
 			continue // the files may be all that is left of that replica
 		}
 		found = append(found, LeftFiles{local, !known[local]})
