@@ -35,7 +35,7 @@ func TestNothingDependsOnMapOrder(t *testing.T) {
 
 // joining is a directory in which another node shows up each time that it is asked.
 type joining struct {
-	api.Directory
+	fixture.Alone
 	nodes []api.Node
 }
 

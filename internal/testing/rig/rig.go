@@ -379,9 +379,12 @@ func (d directory) voting() []*Node {
 	})
 }
 
+// DownVoters expects a node back only while another one of its site runs, as a real node does.
 func (d directory) DownVoters(in func(dataCenter string) bool) (down []id.Node) {
+	live := d.Nodes()
 	for _, n := range d.voting() {
-		if d.Silent(n.ID) && in(n.DataCenter) {
+		siteRuns := slices.ContainsFunc(live, func(o api.Node) bool { return o.DataCenter == n.DataCenter && !o.Leaving })
+		if d.Silent(n.ID) && siteRuns && in(n.DataCenter) {
 			down = append(down, n.ID)
 		}
 	}

@@ -29,7 +29,7 @@ func (v *View) IsDisplaced(node id.Node) bool {
 	return inUse && roster.HasTakenAddress(next, o) && next.Name == o.Name && MayVote(next)
 }
 
-// SkipsReplaceAfter implements ability.Successors.
+// SkipsReplaceAfter implements api.Directory.
 //
 // A successor may be an empty directory that stands in for a late volume, and its votes vanish when the volume returns.
 // A group survives that for one vote. A stand-in whose volume is back holds nothing to wait for.

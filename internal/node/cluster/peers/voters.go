@@ -157,7 +157,7 @@ func (v *View) DeferrableVoters(opt api.Options) []id.Node {
 	return slices.Concat(first, others, last)
 }
 
-// DownVoters implements ability.DownVoters. A node is not expected back if it was replaced, if no voter of its site runs
+// DownVoters implements api.Directory. A node is not expected back if it was replaced, if no voter of its site runs
 // and stays, or if gossip has forgotten it. So nothing waits for an abandoned site, or for ever.
 func (v *View) DownVoters(in func(dataCenter string) bool) (down []id.Node) {
 	nodes, live := v.Expected(), v.LiveVoters()
@@ -175,7 +175,7 @@ func (v *View) DownVoters(in func(dataCenter string) bool) (down []id.Node) {
 	return down
 }
 
-// VotingDataCenters implements ability.VotingDataCenters. The roster writes a third site off soon after its votes have
+// VotingDataCenters implements api.Directory. The roster writes a third site off soon after its votes have
 // moved. Such a site counts until gossip has forgotten it too, so an outage counts and an abandoned site does not.
 func (v *View) VotingDataCenters() (names []string) {
 	nodes := v.Expected()
