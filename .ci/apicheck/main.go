@@ -1,8 +1,10 @@
-// Command apicheck fails if the exported API of the module in NEW is incompatible with that in any OLD.
+// Command apicheck fails if the module in NEW breaks the API of that in OLD without an upgrade step.
 //
-//	apicheck OLD... NEW
+//	apicheck OLD NEW
 //
-// It runs apidiff on all non-internal packages.
+// It runs apidiff on the packages that are neither internal nor the engine's, and on the types that they alias.
+// A break passes if a code span under "Check before you upgrade" in NEW's CHANGELOG.md is exactly its
+// name: `kv.Map.Get`, `copycat.Config.Peers`, or the import path of a removed package.
 package main
 
 import (
@@ -13,8 +15,10 @@ import (
 	"go/token"
 	"go/types"
 	"log"
+	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -22,41 +26,74 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
+// engine has the folders whose API may change freely. The last four are where release 0.13 has parts of it.
+var engine = []string{"raftgroup", "gossip", "snapshot", "wal", "catalog", "transport", "placement", "pb"}
+
+const upgradeHeading = "### Check before you upgrade"
+
 func main() {
 	log.SetFlags(0)
-	if len(os.Args) < 3 {
-		log.Fatal("usage: apicheck OLD... NEW (absolute paths)")
+	if len(os.Args) != 3 {
+		log.Fatal("usage: apicheck OLD NEW (absolute paths)")
 	}
-	last := len(os.Args) - 1
-	if err := check(os.Args[1:last], os.Args[last]); err != nil {
+	if err := check(os.Args[1], os.Args[2]); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func check(oldDirs []string, newDir string) error {
+func check(oldDir, newDir string) error {
+	before, err := load(oldDir)
+	if err != nil {
+		return err
+	}
 	after, err := load(newDir)
 	if err != nil {
 		return err
 	}
-	var breaks []error
-	for _, dir := range oldDirs {
-		before, err := load(dir)
-		if err != nil {
-			return err
+	changelog, err := os.ReadFile(filepath.Join(newDir, "CHANGELOG.md"))
+	if err != nil {
+		return err
+	}
+	_, steps, _ := strings.Cut(string(changelog), upgradeHeading)
+	steps, _, _ = strings.Cut(steps, "\n##")
+	var errs []error
+	for _, b := range breaks(before, after) {
+		if span := "`" + b.name + "`"; !strings.Contains(steps, span) {
+			errs = append(errs, fmt.Errorf("%s %s: undo that, or name %s under %q in CHANGELOG.md", b.name, b.what, span, upgradeHeading))
 		}
-		for _, c := range apidiff.ModuleChanges(before, after).Changes {
-			// FeatureLevel is meant to rise.
-			if !c.Compatible && !strings.HasPrefix(c.Message, "./raftgroup.FeatureLevel: value changed") {
-				breaks = append(breaks, fmt.Errorf("incompatible with %s: %s", filepath.Base(dir), c.Message))
+	}
+	return errors.Join(errs...)
+}
+
+// A breakage is an incompatible change to a package, a declaration or a member.
+type breakage struct{ name, what string }
+
+// plainName turns a name of apidiff, such as "./api.(*example.com/kv.Map[V]).Get, method set of *Store", into "Map.Get".
+func plainName(name string) string {
+	name, _, _ = strings.Cut(name, ", method set of ")
+	name = regexp.MustCompile(`\[.*\]|[(*)]`).ReplaceAllString(name, "")
+	return regexp.MustCompile(`^.*/\w+\.`).ReplaceAllString(name, "")
+}
+
+func breaks(before, after map[string]*types.Package) (all []breakage) {
+	for _, path := range slices.Sorted(maps.Keys(before)) {
+		if after[path] == nil {
+			all = append(all, breakage{path, "removed"})
+			continue
+		}
+		for _, c := range apidiff.Changes(before[path], after[path]).Changes {
+			if !c.Compatible {
+				name, what, _ := strings.Cut(c.Message, ": ")
+				all = append(all, breakage{before[path].Name() + "." + plainName(name), what})
 			}
 		}
 	}
-	return errors.Join(breaks...)
+	return all
 }
 
 // load type-checks the declarations of a module's public packages. Without function bodies there are
 // type errors, such as unused imports. They are ignored: the compiler checks the real code.
-func load(dir string) (*apidiff.Module, error) {
+func load(dir string) (map[string]*types.Package, error) {
 	pkgs, err := packages.Load(&packages.Config{
 		Mode: packages.LoadAllSyntax | packages.NeedModule, Dir: dir, ParseFile: parseDeclarations,
 		Env: append(os.Environ(), "CGO_ENABLED=0"),
@@ -64,51 +101,36 @@ func load(dir string) (*apidiff.Module, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := new(apidiff.Module)
+	public := make(map[string]*types.Package)
 	for _, p := range pkgs {
 		if i := slices.IndexFunc(p.Errors, func(e packages.Error) bool { return e.Kind != packages.TypeError }); i >= 0 {
 			return nil, p.Errors[i]
 		}
-		if !isInternal(p.PkgPath) {
-			m.Path, m.Packages = p.Module.Path, append(m.Packages, p.Types)
+		if !isPrivate(p.PkgPath, p.Module.Path) {
+			public[p.PkgPath] = p.Types
 		}
 	}
-	if len(m.Packages) == 0 {
+	if len(public) == 0 {
 		return nil, fmt.Errorf("no packages in %s", dir)
 	}
 	for p := range packages.Postorder(pkgs) {
-		if slices.Contains(m.Packages, p.Types) {
-			adoptAliased(p.Types, m.Path+"/raftgroup/api")
-		}
-		if to, ok := moved[strings.TrimPrefix(p.PkgPath, m.Path+"/")]; ok {
-			relocate(p.Types, m.Path+"/"+to)
+		if public[p.PkgPath] != nil {
+			adoptAliased(p.Types, p.Module.Path)
 		}
 	}
-	return m, nil
+	return public, nil
 }
 
-// moved has the present paths of internal packages whose types are parameters of released option types.
-// Users cannot name those types, so their paths are no part of the API.
-var moved = map[string]string{
-	"structures/internal/kvpb":      "internal/structure/kvpb",
-	"structures/internal/shardedpb": "internal/structure/shardedpb",
+// isPrivate reports whether a package is internal, or a part of the module's engine.
+func isPrivate(path, module string) bool {
+	rest, ours := strings.CutPrefix(path, module+"/")
+	folders := strings.Split(rest, "/")
+	return ours && (slices.Contains(folders, "internal") || slices.Contains(engine, folders[0]))
 }
 
-// relocate makes the package at another path the declarer of pkg's types.
-func relocate(pkg *types.Package, path string) {
-	to := types.NewPackage(path, pkg.Name())
-	for _, name := range pkg.Scope().Names() {
-		if obj, ok := pkg.Scope().Lookup(name).(*types.TypeName); ok {
-			*obj = *types.NewTypeName(obj.Pos(), to, name, obj.Type())
-		}
-	}
-}
-
-func isInternal(path string) bool { return slices.Contains(strings.Split(path, "/"), "internal") }
-
-// adoptAliased makes pkg the declarer of the types that it aliases from an internal package or from package
-// shared. Otherwise apidiff would report such a type as changed when it moves, and would never compare its members.
-func adoptAliased(pkg *types.Package, shared string) {
+// adoptAliased makes pkg the declarer of the types that it aliases from a private package.
+// Otherwise apidiff would report such a type as changed when it moves, and would never compare its members.
+func adoptAliased(pkg *types.Package, module string) {
 	for _, name := range pkg.Scope().Names() {
 		alias, ok := pkg.Scope().Lookup(name).(*types.TypeName)
 		if !ok || !alias.Exported() || !alias.IsAlias() {
@@ -118,7 +140,7 @@ func adoptAliased(pkg *types.Package, shared string) {
 		if !ok || target.Obj().Pkg() == nil {
 			continue
 		}
-		if from := target.Obj().Pkg().Path(); isInternal(from) || from == shared {
+		if isPrivate(target.Obj().Pkg().Path(), module) {
 			*target.Obj() = *types.NewTypeName(alias.Pos(), pkg, name, target)
 		}
 	}
