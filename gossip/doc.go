@@ -1,6 +1,7 @@
 // Package gossip tracks which nodes are alive, through memberlist (SWIM), and which of them hold the replicas
 // of each data structure, in the directory.
 // It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+// Its API may change in any release.
 //
 // All of it is a hint. Raft's membership is the truth; a stale hint costs a
 // retry, a missing one a question to the catalog, and nothing that gossip says

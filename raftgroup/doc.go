@@ -1,5 +1,6 @@
 // Package raftgroup runs many Raft groups on one node, in a [Host], over one log store and one network.
 // It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+// Its API may change in any release.
 //
 // A [Subscription] proposes to a group and receives its commits.
 //

@@ -1,5 +1,6 @@
 // Package snapshot keeps the snapshot files of a node: one directory, a subdirectory for each raft group.
 // It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+// Its API may change in any release.
 //
 // # What is promised
 //

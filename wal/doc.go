@@ -1,5 +1,6 @@
 // Package wal is the durable log store of a node: one for all raft groups that have a replica there.
 // It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
+// Its API may change in any release.
 //
 // It keeps, for each group, its entries, its hard state, an opaque piece of metadata and the mark up to which the log
 // was compacted, and it promises that what it has acknowledged comes back, or is missed loudly.

@@ -1,5 +1,4 @@
 // Package catalog decides the creation and deletion of data structures.
-// It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
 //
 // Nodes subscribe to the same ID at the same moment. If each of them made the
 // group, there would be two histories of one structure. So a birth is a commit

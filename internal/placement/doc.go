@@ -1,6 +1,5 @@
 // Package placement decides which nodes should hold a data structure: a pure function of the structure's ID, the nodes
 // that are alive, and the options.
-// It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
 //
 // It does no I/O, keeps nothing, and gives the same answer everywhere, so the leader of each group asks it by itself
 // and nobody coordinates.

@@ -1,6 +1,5 @@
 // Package transport carries what nodes say to each other: raft messages of all groups, calls with an answer, and
 // streams of bulk data.
-// It is part of CopyCat's engine; applications use [github.com/copycat-replication/copycat] instead.
 //
 // It knows nothing of raft, of gossip, or of what the bytes mean.
 //

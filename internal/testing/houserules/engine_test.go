@@ -19,7 +19,7 @@ func TestOnlyReplicaUsesRawNode(t *testing.T) {
 }
 
 // TestEnginePackagesPointToTheRoot checks that each public package is either in the README's list for applications,
-// or says in its second sentence that it is not for them.
+// or says in its second sentence that it is not for them. The engine's packages add that they may change.
 func TestEnginePackagesPointToTheRoot(t *testing.T) {
 	t.Parallel()
 	readme, docs := readFile(t, "README.md"), map[string]string{}
@@ -33,7 +33,11 @@ func TestEnginePackagesPointToTheRoot(t *testing.T) {
 		summary = strings.Join(strings.Fields(summary), " ")
 		_, second, _ := strings.Cut(summary, ". ")
 		listed := strings.Contains(readme, "`"+pkg+"`") || strings.HasPrefix(pkg, "structures/")
-		if engine := second == "It is part of CopyCat's engine; applications use ["+module+"] instead."; engine == listed {
+		want := "It is part of CopyCat's engine; applications use [" + module + "] instead."
+		if isEngine(pkg) {
+			want += " Its API may change in any release."
+		}
+		if pointsToRoot := second == want; pointsToRoot == listed {
 			t.Errorf("%s: listed in the README: %t; its documentation begins with %q", pkg, listed, summary)
 		}
 	}
