@@ -122,8 +122,6 @@ type Directory interface {
 	// Holders returns the live nodes that host a replica of a structure: of each incarnation the leader
 	// first, then the voters, since only so many are asked (maxAsked).
 	Holders(s id.Structure) []id.Node
-	// Incarnations tells which incarnation of a structure each holder advertises.
-	Incarnations(id.Structure) map[id.Node]id.Incarnation
 	// PublishChanges tells the others which of this node's replicas are new, changed or gone.
 	PublishChanges(hosted []Hosted, gone []id.Group)
 	// Silent reports whether a node has stopped answering, because the list of live nodes lags.

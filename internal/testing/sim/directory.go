@@ -80,7 +80,7 @@ func (d fullDirectory) PublishChanges(hosted []api.Hosted, gone []id.Group) {
 	d.Publish(d.n.hosted)
 }
 
-// Incarnations implements api.Directory.
+// Incarnations implements catalog.Directory.
 func (d fullDirectory) Incarnations(s id.Structure) map[id.Node]id.Incarnation {
 	newest := make(map[id.Node]id.Incarnation)
 	for _, o := range d.n.s.nodes {
