@@ -119,7 +119,7 @@ type Epoch = engine.Epoch
 // Commit.Serial does not, and neither does a counter that continues from Commit.Epoch.Floor.
 //
 // The first subscriber whose state machine receives a Commit begins the epoch, before it proposes anything. That
-// raises the structure to feature level 2, so the epoch is postponed while any running node is older.
+// raises the structure to feature level 2.
 type EpochObserver interface {
 	// OnEpoch reports that c.Epoch begins. It is called like Apply and must be as deterministic.
 	OnEpoch(c Commit)

@@ -5,13 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
-
-	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/testing/rig"
-	"github.com/copycat-replication/copycat/raftgroup"
-	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // digestList is a wordList with a digest. A test corrupts it with add.
@@ -222,16 +216,3 @@ type digestOnly struct {
 }
 
 func (d digestOnly) StateDigest() []byte { return d.digest }
-
-func TestDigestsBesideOlderNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := virtualCluster{Cluster: rig.New(t, 3, 1)}
-		c.Tune = func(cfg *raftgroup.Config) { cfg.FeatureLevel = func(id.Node) (uint32, bool) { return 0, true } }
-		c.id = c.Born(rig.Structure(1), 3, engine.Options{SnapshotEntries: 1})
-		sub := c.subscribe(0, digestOnly{&wordList{}, []byte{1}})
-		c.propose(sub, "a")
-		c.awaitSnapshot(1, 1)
-		c.expect(<-sub.Errors(), ErrUpgradeRequired)
-		c.Wait(time.Minute, "quiescence", func() bool { return c.status(0).Quiet })
-	})
-}

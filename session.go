@@ -30,7 +30,7 @@ const earlyExpiryTTL = 5 * time.Second
 // must be fenced, for example by ProposeInSession. A slow state machine does not end the session.
 //
 // The TTL still bounds how long an owner that is cut off believes in its session. It is five seconds, unless
-// WithSessionTTL sets it. While an earlier release than 0.12 leads the structure, only the TTL applies.
+// WithSessionTTL sets it.
 func WithEarlyExpiry() SubscribeOption {
 	return func(r *subscribeRequest) error {
 		r.config.EarlyExpiry = true

@@ -105,8 +105,7 @@ func WithPreferredDataCenter(name string) AllocationOption {
 // A changed list takes effect at once, except for a data center that has just returned.
 // In a cluster of two data centers the list has no effect.
 //
-// A list raises the structure to feature level 4. Creating a structure with a list fails with an *UpgradeError while
-// any running node is older. Altering a structure fails only while an older node has one of its replicas.
+// A list raises the structure to feature level 4.
 func WithVoterDataCenters(names ...string) AllocationOption {
 	names = slices.Clone(names)
 	return func(a *allocation) error {
@@ -123,8 +122,7 @@ func WithVoterDataCenters(names ...string) AllocationOption {
 // It needs no synchronized clocks, but each clock's rate must be right to within 1/12, and a clock must count
 // the time for which its machine is frozen.
 //
-// A delay needs feature level 2. Creating a structure with a delay fails with an *UpgradeError while any running
-// node is older. Altering a structure fails only while an older node has one of its replicas.
+// A delay needs feature level 2.
 func WithReadDelay(d time.Duration) AllocationOption {
 	return func(a *allocation) error {
 		if d < 0 || d > engine.MaxReadDelay {

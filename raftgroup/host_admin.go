@@ -30,19 +30,15 @@ const (
 // when a node says that the structure has ended and none is found that leads
 // it, which leaves open whether it was created anew since: the catalog knows;
 // ErrUnknownGroup or ErrNotLeader wrapped beside the context's error, when no
-// leader was found; an *UpgradeError for an option that a member's release lacks.
+// leader was found.
 // After the context's error the change may still happen.
 func (h *Host) Alter(ctx context.Context, s id.Structure, change api.OptionsChange, hints ...id.Node) (api.Options, error) {
-	return h.alterGated(ctx, s, change, hints)
-}
-
-func (h *Host) alter(ctx context.Context, s id.Structure, change api.OptionsChange, hints []id.Node) (api.Options, error) {
 	var resp grouppb.AlterResponse
 	req := &grouppb.AlterRequest{Structure: s[:], Change: change.Encode([16]byte{})}
 	if _, err := h.askGroup(ctx, s, hints, wire.MethodAlter, req, &resp); err != nil {
 		return api.Options{}, fmt.Errorf("alter structure %s: %w", s, err)
 	}
-	if b := resp.Blockers; b != nil {
+	if b := resp.Blockers; b != nil { // a leader of release 0.13 surveys the members before every raise
 		return api.Options{}, &api.UpgradeError{Structure: s, Nodes: b.OldNodes, Unknown: b.UnknownNodes}
 	}
 	return DecodeOptions(resp.Options), nil

@@ -224,8 +224,7 @@ func (c healthCheck) askLeaders(ctx context.Context, some []*healthTarget, unwri
 }
 
 // askWritable lists the nodes of some groups' voters that gossip does not see, that say that their logs take no
-// entries, or say nothing: to look at a disk that hangs may hang, too. One that is too old to know the question
-// is not listed. silent has why calls have failed.
+// entries, or say nothing: to look at a disk that hangs may hang, too. silent has why calls have failed.
 func (c healthCheck) askWritable(ctx context.Context, some []*healthTarget) (unwritable []id.Node, silent map[id.Node]error) {
 	h := c.host
 	voters := make(map[id.Node]bool)
@@ -427,7 +426,7 @@ func (c healthCheck) askHealth(ctx context.Context, node id.Node, some []*health
 // onAnswer takes the answer of a node about a group.
 func (t *healthTarget) onAnswer(h *Host, node id.Node, a *grouppb.HealthResponse_Group) {
 	t.lacks, t.checkedAt, t.obsolete = a.Lacks, h.env.Clock.Now(), a.Over
-	t.voterCount, t.importing = cmp.Or(int(a.Voters), len(t.status.Voters)), a.Importing // older builds do not count them
+	t.voterCount, t.importing = cmp.Or(int(a.Voters), len(t.status.Voters)), a.Importing // an answer that reports a fault may not count them
 	if leader, err := id.NodeFromBytes(a.Leader); err == nil {
 		t.leader = leader
 	} else if a.Index > 0 {

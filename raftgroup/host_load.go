@@ -14,8 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
-// collectLoads asks the nodes for their loads. It fails if any of them is unreachable, is not ready for
-// balancing, or runs the first release.
+// collectLoads asks the nodes for their loads. It fails if any of them is unreachable, or is not ready for balancing.
 func (b *balancer) collectLoads(nodes []api.Node) ([]balance.Node, error) {
 	env := b.host.env
 	own, err := b.load(env.Ctx)

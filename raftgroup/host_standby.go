@@ -9,7 +9,6 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -25,15 +24,13 @@ func (h *Host) StandbyObstacle(o api.Options) string {
 
 // AwaitStandby waits until both of Config.Sites have stored all that a group had committed. hints are nodes that may
 // hold a replica. After each failed attempt it calls giveUp, and returns the result unless that is nil. stalled says
-// that a site is down or makes no progress. Errors: ErrNoStandby, and an *UpgradeError if the leader's build is too old.
+// that a site is down or makes no progress. The error is ErrNoStandby if the group can have no copy there.
 func (h *Host) AwaitStandby(ctx context.Context, g id.Group, hints []id.Node, giveUp func(stalled bool) error) error {
 	req := &grouppb.StandbyRequest{Structure: g.Structure[:], Birth: g.Incarnation.Birth, Recovery: g.Incarnation.Recovery}
 	var last error
 	for {
 		resp, err := h.askStandby(ctx, g.Structure, hints, req)
 		switch {
-		case errors.Is(err, api.ErrUpgradeRequired):
-			return err
 		case resp.Obstacle != "":
 			return fmt.Errorf("%w: %s", ErrNoStandby, resp.Obstacle)
 		case err == nil && resp.Held >= req.Index:
@@ -52,7 +49,7 @@ func (h *Host) AwaitStandby(ctx context.Context, g id.Group, hints []id.Node, gi
 	}
 }
 
-// askStandby finds the leader with a ReadIndex request, which every release answers, and asks it about the sites.
+// askStandby finds the leader with a ReadIndex request, and asks it about the sites.
 // It sets req.Index once, so that a busy group's later commits do not prolong the wait.
 func (h *Host) askStandby(ctx context.Context, s id.Structure, hints []id.Node, req *grouppb.StandbyRequest) (resp grouppb.StandbyResponse, _ error) {
 	nodes := slices.Concat(h.env.Directory.Holders(s), hints)
@@ -68,13 +65,10 @@ func (h *Host) askStandby(ctx context.Context, s id.Structure, hints []id.Node, 
 		req.Index = read.Index
 	}
 	err = h.env.Ask(ctx, leader, wire.MethodStandby, req, &resp)
-	if _, unanswered := errors.AsType[hostenv.CallError](err); err != nil && !unanswered && !errors.Is(err, api.ErrBusy) {
-		err = &api.UpgradeError{Structure: s, Nodes: []string{leader.String()}}
-	}
 	return resp, err
 }
 
-// serveStandby turns every error into ErrBusy, because any other failure marks a release without this method.
+// serveStandby turns every error into ErrBusy, because release 0.13 takes any other for a leader that is too old.
 func (srv rpcServer) serveStandby(ctx context.Context, request []byte) (wire.ProtoMessage, error) {
 	env := srv.host.env
 	body, err := serveReplica(srv, request, func(g *replica.Replica, req *grouppb.StandbyRequest) (wire.ProtoMessage, error) {

@@ -26,14 +26,6 @@ func trio(t *testing.T, test func(*testing.T, *virtual.Cluster)) {
 	virtual.Run(t, virtual.Options{Nodes: 3}, test)
 }
 
-// restartAt restarts a node, which then advertises a feature level.
-func restartAt(t *testing.T, c *virtual.Cluster, node int, level uint32) {
-	c.Stop(node)
-	c.SetLevel(node, level)
-	rig.Is(t, c.Start(node), nil)
-	time.Sleep(3 * time.Second)
-}
-
 func ended() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -209,7 +201,6 @@ func TestShutdownFinishesTheCloseOfAMap(t *testing.T) {
 
 func TestReleaseUsesNoAttempt(t *testing.T) {
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
-		restartAt(t, c, 2, 1) // it needs no feature level
 		ctx, q := t.Context(), openQueue(t, c.Node(0))
 		rig.Must(q.Put(ctx, "first"))(t)
 		rig.Must(q.Put(ctx, "second"))(t)
@@ -254,13 +245,10 @@ func TestDeliveryTimeoutStartsAfterTheReadDelay(t *testing.T) {
 
 func TestLateCommitOffsetChangesNothing(t *testing.T) {
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
-		restartAt(t, c, 2, 2)
 		ctx := t.Context()
 		successor, stale := rig.Must(eventlog.Open[int](ctx, c.Node(0), "log"))(t), rig.Must(eventlog.Open[int](ctx, c.Node(1), "log"))(t)
 		rig.Must(stale.Append(ctx, 1, 2, 3))(t)
 		time.Sleep(3 * time.Second) // until the log has its three voters
-		rig.Is(t, stale.CommitOffset(ctx, "billing", 2), copycat.ErrUpgradeRequired)
-		restartAt(t, c, 2, 3)
 		rig.Is(t, stale.CommitOffset(ctx, "billing", 2), nil)
 
 		heal := c.Isolate(1)

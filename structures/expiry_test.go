@@ -175,26 +175,6 @@ func TestKeptLeasesShareCommits(t *testing.T) {
 	})
 }
 
-func TestKeepAliveDuringAnUpgrade(t *testing.T) {
-	long.Medium(t)
-	trio(t, func(t *testing.T, c *virtual.Cluster) {
-		const ttl = 8 * time.Second
-		restartAt(t, c, 2, 2)
-		m := openRegistry(t, c.Node(0))
-		services := []service{register(t, m, ttl), register(t, m, ttl)}
-		time.Sleep(ttl + time.Second)
-		wantAlive(t, openRegistry(t, c.Node(2)), services...) // a raised map would refuse that node
-
-		restartAt(t, c, 2, 3)
-		time.Sleep(ttl / 2)
-		heal := c.Isolate(0)
-		time.Sleep(ttl - 2*time.Second)
-		heal()
-		time.Sleep(ttl / 2)
-		wantAlive(t, openRegistry(t, c.Node(2)), services...)
-	})
-}
-
 func TestKeepAliveUnderAReadDelay(t *testing.T) {
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		m := openRegistry(t, c.Node(0), kv.WithPlacement(copycat.WithReadDelay(time.Second)))

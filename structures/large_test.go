@@ -150,26 +150,15 @@ func TestLargeValueInBackupAndArchive(t *testing.T) {
 	})
 }
 
-func TestOnlyALargeValueNeedsAnUpgrade(t *testing.T) {
+func TestOnlyALargeValueRaisesTheLevel(t *testing.T) {
 	long.Medium(t)
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		ctx, large := t.Context(), make([]byte, mib+1)
-		restartAt(t, c, 2, 3)
 		m, v := openBlobs(t, c.Node(0), "map", kv.WithMaxValueBytes(6*mib)), openBlob(t, c.Node(0), "value", value.WithMaxValueBytes(6*mib))
 		openBlobs(t, c.Node(2), "map")
 		openBlob(t, c.Node(2), "value")
 		rig.Must(m.Put(ctx, "key", large[:mib]))(t)
 		rig.Must(v.Set(ctx, large[:mib]))(t)
-		for _, err := range []error{rig.Err(m.Put(ctx, "key", large)), rig.Err(m.Batch().Delete("key").Put("other", large).Commit(ctx)), rig.Err(v.Set(ctx, large))} {
-			if _, ok := errors.AsType[*copycat.UpgradeError](err); !ok {
-				t.Errorf("got %v, want an UpgradeError", err)
-			}
-		}
-		rig.Equal(t, rig.Must(m.View(ctx))(t).Revision(), 1)
-		rig.Equal(t, rig.Must(v.Get(ctx))(t).Revision, 1)
-
-		restartAt(t, c, 2, 4)
-		rig.Must(m.Put(ctx, "key", large[:mib]))(t)
 		rig.Equal(t, max(featureLevel(c, "map"), featureLevel(c, "value")) < 4, true)
 		rig.Must(m.Put(ctx, "key", large))(t)
 		rig.Must(v.Set(ctx, large))(t)

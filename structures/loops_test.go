@@ -238,12 +238,3 @@ func TestPutOnce(t *testing.T) {
 		}
 	})
 }
-
-func TestPutOnceNeedsAnUpgrade(t *testing.T) {
-	trio(t, func(t *testing.T, c *virtual.Cluster) {
-		restartAt(t, c, 2, 2)
-		q := openQueue(t, c.Node(0))
-		rig.Is(t, rig.Err(q.PutOnce(t.Context(), "key", "job")), copycat.ErrUpgradeRequired)
-		rig.Is(t, rig.Err(openQueue(t, c.Node(2)).TryTake(t.Context())), queue.ErrEmpty)
-	})
-}

@@ -3,7 +3,6 @@ package main
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -59,20 +58,11 @@ func TestPutOfALargeValue(t *testing.T) {
 			c.input = strings.Repeat("v", size)
 			c.expect(code, part, "put", "m", "key", "-", "-max-value-bytes", limit)
 		}
-		setLevel := func(level uint32) {
-			c.Stop(2)
-			c.SetLevel(2, level)
-			noError(c, c.Start(2))
-			time.Sleep(3 * time.Second)
-		}
 		c.input = strings.Repeat("v", 1<<20+1)
 		c.expect(1, "-max-value-bytes sets the limit", "put", "m", "key", "-")
 		put(2, "-max-value-bytes must be", 1, "0")
 		put(1, "MaxProposalBytes", 8<<20, "9000000")
-		setLevel(3)
 		put(0, "at revision 1", 1<<20, "0x600000")
-		put(1, "upgrade", 1<<20+1, "6291456")
-		setLevel(4)
 		put(0, "at revision 2", 6<<20, "6MiB")
 		if got := c.expect(0, "", "get", "m", "key", "-raw"); got != c.input {
 			c.Errorf("get prints %d bytes", len(got))

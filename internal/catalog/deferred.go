@@ -58,7 +58,7 @@ func (b *birth) deferredMembers(nodes []id.Node) map[id.Replica]id.Node {
 func seal(g api.Genesis) (api.Token, error) {
 	half := g.Token[len(g.Token)/2:]
 	clear(half)
-	g.Options, g.Succession = g.Options.WithDefaults(), nil // older builds do not hash it
+	g.Options, g.Succession = g.Options.WithDefaults(), nil // the tokens of stored records do not cover it
 	g.Options.VoterDataCenters = nil                        // they drop it from a record, and the log repeats it
 	data, err := encodeGenesis(g).Marshal()
 	sum := sha256.Sum256(data)

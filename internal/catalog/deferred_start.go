@@ -180,7 +180,7 @@ func (d *deferredVoters) findGenesis(g id.Group) (api.Genesis, error) {
 			return *genesis, nil
 		}
 	}
-	if recorded { // older members do not tell, so the leader has to replace the voter
+	if recorded { // no member has told, so the leader has to replace the voter
 		return api.Genesis{}, nil
 	}
 	return api.Genesis{}, errUndecided

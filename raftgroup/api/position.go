@@ -59,7 +59,7 @@ func (p Position) String() string {
 }
 
 // An encoded position is a version byte, the big-endian fields of position.Parts and a CRC-32. Version 1
-// lacks Change and Event. It is written if both are zero, so that older nodes can read it.
+// lacks Change and Event. It is written if both are zero, so that the text of a stored position stays the same.
 const (
 	positionSizeV1 = 1 + 16 + 16 + 8 + 4 + 8 + 4 + 8 + crc32.Size
 	positionSizeV2 = positionSizeV1 + 4 + 4

@@ -11,7 +11,6 @@ import (
 	"github.com/copycat-replication/copycat"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
-	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/structures"
 )
 
@@ -246,16 +245,5 @@ func TestConsumeOnAFullDisk(t *testing.T) {
 		defer cancel()
 		rig.Is(t, rig.Err(consumeUntil(brief, l, 2)), errHandler)
 		rig.Equal(t, storedOffset(t, l), 2)
-	})
-}
-
-func TestConsumeHandlesNothingThatItCannotStore(t *testing.T) {
-	t.Parallel()
-	virtual.Run(t, virtual.Options{Nodes: 1, LevelsBehind: raftgroup.FeatureLevel - 2}, func(t *testing.T, c *virtual.Cluster) {
-		l := rig.Must(Open[int](t.Context(), c.Node(0), "l"))(t)
-		rig.Must(l.Append(t.Context(), 1, 2))(t)
-		values, err := consumeUntil(t.Context(), l, 2)
-		rig.Is(t, err, copycat.ErrUpgradeRequired)
-		rig.Equal(t, values, nil)
 	})
 }

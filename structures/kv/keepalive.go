@@ -18,7 +18,8 @@ import (
 
 // An outage can begin just before a renewal is due. So a kept lease lasts for its TTL plus the renewal interval,
 // and for a grace in which the renewal gets through afterwards. The map waits about an eighth longer than the owner,
-// whose clock may be slower. Below feature level 3 a renewal gives only the TTL.
+// whose clock may be slower. Below feature level 3 a renewal gives only the TTL: that lasts until the first raise,
+// and for the open upgrade of directories that a release of level 2 has written.
 const (
 	renewalsPerTTL = 4
 	renewalGrace   = 500 * time.Millisecond

@@ -18,13 +18,8 @@ func TestKeepAliveGivesUpFirstAfterASlowAnswer(t *testing.T) {
 	const owner, oneWay = 2, 600 * time.Millisecond
 	for level, ttl := range map[uint32]time.Duration{2: 4 * time.Second, 3: 2 * time.Second} { // two round trips fit
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			virtual.Run(t, virtual.Options{Nodes: 3}, func(t *testing.T, c *virtual.Cluster) {
+			virtual.Run(t, finalAt(level), func(t *testing.T, c *virtual.Cluster) {
 				ctx := t.Context()
-				if level < 3 {
-					c.SetLevel(1, level)
-					c.Shutdown(1)
-					modelrig.Is(t, c.Start(1), nil)
-				}
 				reader := modelrig.Must(Open[int](ctx, c.Node(0), "m", WithPlacement(copycat.WithPreferredDataCenter("dc1"))))(t)
 				m := modelrig.Must(Open[int](ctx, c.Node(owner), "m"))(t)
 				modelrig.Is(t, c.Node(0).WaitHealthy(ctx), nil)

@@ -32,8 +32,8 @@ func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*op
 // 16 KiB below Config.MaxProposalBytes. A batch or transaction may have the larger of structures.MaxCommandBytes
 // and one such value.
 //
-// The first value over structures.MaxValueBytes raises the map to feature level 4, or fails with a
-// *copycat.UpgradeError while an older node has a replica of the map. A large value delays the map's other writes,
+// The first value over structures.MaxValueBytes raises the map to feature level 4.
+// A large value delays the map's other writes,
 // and a few fill the default history: see [Map.SetHistory].
 func WithMaxValueBytes(n int) Option { return base.WithMaxValueBytes[*options](n) }
 

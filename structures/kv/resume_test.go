@@ -11,17 +11,18 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// withThreeCopies opens a map on three nodes, of which the first leads. Below level 3, that one is of an older release.
+// finalAt describes three nodes whose final level is 2 or 3.
+func finalAt(level uint32) virtual.Options {
+	return virtual.Options{Nodes: 3, LevelsBehind: raftgroup.FeatureLevel - level}
+}
+
+// withThreeCopies opens a map on three nodes, of which the first leads.
 func withThreeCopies(t *testing.T, level uint32, test func(*testing.T, *virtual.Cluster, []*Map[int])) {
 	t.Helper()
-	virtual.Run(t, virtual.Options{Nodes: 3}, func(t *testing.T, c *virtual.Cluster) {
-		if level < 3 {
-			c.SetLevel(0, level)
-			c.Shutdown(0)
-			modelrig.Is(t, c.Start(0), nil)
-		}
+	virtual.Run(t, finalAt(level), func(t *testing.T, c *virtual.Cluster) {
 		var maps []*Map[int]
 		for i := range 3 {
 			maps = append(maps, modelrig.Must(Open[int](t.Context(), c.Node(i), "m", WithPlacement(copycat.WithPreferredDataCenter("dc1"))))(t))

@@ -12,8 +12,7 @@ import (
 // memory. A Set is safe for concurrent use, and its callers exclude each other too: no lock is reentrant.
 type Set struct{ handle *handle }
 
-// OpenSet opens the named lock set, and creates it if necessary. It needs feature level 2, and fails with a
-// *copycat.UpgradeError while a member of the group is older.
+// OpenSet opens the named lock set, and creates it if necessary. It needs feature level 2.
 func OpenSet(ctx context.Context, cc copycat.CopyCat, name string, opts ...Option) (*Set, error) {
 	h, err := open(ctx, cc, base.LockSet, name, opts)
 	if err != nil {

@@ -22,8 +22,7 @@ func WithKeyring(ring *copycat.Keyring) Option { return base.WithKeyring[*option
 // Every handle reads values of any size. Open returns structures.ErrInvalid unless n is positive and at least
 // 16 KiB below Config.MaxProposalBytes.
 //
-// The first value over structures.MaxValueBytes raises the structure to feature level 4, or fails with a
-// *copycat.UpgradeError while an older node has a replica of the value.
+// The first value over structures.MaxValueBytes raises the structure to feature level 4.
 func WithMaxValueBytes(n int) Option { return base.WithMaxValueBytes[*options](n) }
 
 // WithCodec replaces copycat.DefaultCodec.

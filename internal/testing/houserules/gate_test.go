@@ -48,8 +48,7 @@ var ungated = map[string]string{
 	"raftgroup/internal/grouplog.stateVersion":       "it is the newest version that the decoder reads",
 	"raftgroup/internal/grouplog.voterListLevel":     "the program sets the list",
 	"raftgroup/internal/grouplog.applyLevel":         "it refuses newer levels",
-	"raftgroup/internal/replica.campaignFirst":       "it raises nothing",
-	"raftgroup/internal/replica.beginEpoch":          "it raises to level 2, which has no gate",
+	"raftgroup/internal/grouplog.MinPeerLevel":       "it raises nothing",
 }
 
 // Every function that can use feature level 3 or a later one asks Handle.Upgraded first, or is listed in ungated.

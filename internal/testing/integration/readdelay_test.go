@@ -11,9 +11,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/gossip"
-	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
@@ -76,40 +73,4 @@ func TestReadDelayThroughTheAPI(t *testing.T) {
 	requireIs(t, cc.DeleteDataStructure(ctx, copycat.NamedID("copy")), nil)
 	requireIs(t, cc.CreateDataStructure(ctx, copycat.NamedID("copy"), copycat.WithReadDelay(delay)), nil)
 	putIsDelayed(open("copy"))
-}
-
-// An older node prevents only the creation of a structure with a delay, even while gossip names no holder.
-func TestExistingReadDelayBesideAnOlderNode(t *testing.T) {
-	t.Parallel()
-	simulate(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-		defer cancel()
-		cc, delay := start(t, testConfig(t, "dc1")), copycat.WithReadDelay(10*time.Millisecond)
-		peers := []string{cc.Status().GossipAddress}
-		holder := start(t, testConfig(t, "dc2", peers...))
-		requireIs(t, holder.CreateDataStructure(ctx, copycat.NamedID("routes"), delay, copycat.WithVoters(1), copycat.WithPinnedDataCenters("dc2")), nil)
-		holder.Shutdown()
-		waitStatus(t, cc, "the holder to be gone", func(st copycat.Status) bool { return alive(st) == 1 })
-
-		port, err := listen(t, "127.0.0.1:0")
-		requireIs(t, err, nil)
-		defer func() { requireIs(t, port.Close(), nil) }()
-		old, err := gossip.Start(gossip.Config{
-			Node: id.Node{1}, Incarnation: 1, Version: 2, NonVoting: true, DataCenter: "dc1", Peers: peers, Profile: gossip.Local,
-			TransportPort: nodetest.PortIn(t, port.Addr().String()), Network: simulationOf(t).host("127.0.0.1"),
-		})
-		requireIs(t, err, nil)
-		defer func() { requireIs(t, old.Close(), nil) }()
-		_, err = old.Join(ctx)
-		requireIs(t, err, nil)
-		waitStatus(t, cc, "the older node", func(st copycat.Status) bool { return alive(st) == 2 })
-
-		_, err = kv.Open[string](ctx, cc, "new", kv.WithPlacement(delay))
-		requireIs(t, err, copycat.ErrUpgradeRequired)
-		requireIs(t, cc.CreateDataStructure(ctx, copycat.NamedID("routes"), delay), copycat.ErrExists)
-		brief, stop := context.WithTimeout(ctx, 300*time.Millisecond)
-		defer stop()
-		_, err = kv.Open[string](brief, cc, "routes", kv.WithPlacement(delay))
-		requireIs(t, err, context.DeadlineExceeded) // it waits for the holder
-	})
 }

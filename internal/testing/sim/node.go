@@ -32,8 +32,7 @@ type node struct {
 	fs     *memfs.FS
 	cold   *wal.MemCold
 
-	mono     monotonic
-	outdated bool // it advertises feature level 0
+	mono monotonic
 
 	// Of the present process.
 	up        bool
@@ -93,7 +92,7 @@ func (n *node) start() error {
 	}
 	cfg := raftgroup.Config{
 		Node: n.id, Incarnation: n.life, Log: watchedLog{n.log, n, n.life}, Snapshots: n.snaps, Network: endpoint{n}, Directory: n.directory(),
-		Clock: n, BootClock: bootClock{n}, Wall: n.wall, Tasks: tasks{n}, Random: n.s.random(n, 2), Logger: n.logger(), CompactionTail: 8, FeatureLevel: n.s.featureLevel,
+		Clock: n, BootClock: bootClock{n}, Wall: n.wall, Tasks: tasks{n}, Random: n.s.random(n, 2), Logger: n.logger(), CompactionTail: 8,
 		// Shorter than most faults last, so that sessions of the living expire too.
 		SessionTimeout: 2 * time.Second, SnapshotTimeout: 5 * time.Second,
 		// In every other run, short enough that voters are replaced while
@@ -142,14 +141,6 @@ func (n *node) start() error {
 func (n *node) isDistant(other id.Node) bool {
 	o := n.s.byID[other]
 	return o != nil && o.dc != n.dc
-}
-
-// featureLevel is the level that a node advertises.
-func (s *Sim) featureLevel(node id.Node) (level uint32, known bool) {
-	if n := s.byID[node]; n != nil && n.outdated {
-		return 0, true
-	}
-	return raftgroup.FeatureLevel, true
 }
 
 // when runs f now, or when the process goes on.

@@ -29,11 +29,10 @@ type timedWorkload struct {
 	hashes    map[api.Position]uint64
 	owners    map[api.SessionID]sessionOwner // of sessions with a TTL
 	wrong     *node                          // its clock jumps
-	wasOld    []string
 }
 
 // timedCounts shows that the checks had something to check.
-type timedCounts struct{ upgrades, fired, lost, reads, restores int }
+type timedCounts struct{ fired, lost, reads, restores int }
 
 type timedClient struct {
 	n       *node
@@ -60,7 +59,7 @@ func TestTimersAndSessions(t *testing.T) {
 		runTimed(t, seed, &counts)
 	}
 	t.Logf("%+v", counts)
-	if min(counts.upgrades, counts.fired, counts.lost, counts.reads, counts.restores) == 0 {
+	if min(counts.fired, counts.lost, counts.reads, counts.restores) == 0 {
 		t.Error("a part of the workload never happened")
 	}
 }
@@ -105,13 +104,8 @@ func (w *timedWorkload) start() {
 		Group: id.Group{Structure: w.structure}, Token: api.Token(w.structure), Options: api.Options{Voters: 3, SnapshotEntries: 30},
 		Members: map[id.Replica]id.Node{1: w.nodes[0].id, 2: w.nodes[1].id, 3: w.nodes[2].id},
 	}
-	for i, n := range w.nodes {
+	for _, n := range w.nodes {
 		w.must(n.found(g))
-		// A voter blocks the raise for a while. Another node tries to join before and after it.
-		if n.outdated = i == 0 && w.seed%2 == 0 || i == 3; n.outdated {
-			w.wasOld = append(w.wasOld, n.id.String())
-			w.after(time.Duration(3*(i+1))*time.Second, func() { n.outdated = false })
-		}
 	}
 	for _, f := range w.plan.schedule() {
 		w.after(f.at, func() {
@@ -172,12 +166,6 @@ func (w *timedWorkload) subscribe(n *node) {
 func (w *timedWorkload) act(ctx context.Context, c *timedClient, ttl time.Duration) {
 	sub := c.m.Subscription()
 	session, err := sub.Session(ctx)
-	var upgrade *api.UpgradeError
-	if errors.As(err, &upgrade) {
-		if w.upgrades++; len(upgrade.Nodes) == 0 || !slices.Contains(w.wasOld, upgrade.Nodes[0]) {
-			w.broken("the wrong nodes are named: %v", err)
-		}
-	}
 	if err != nil {
 		return
 	}

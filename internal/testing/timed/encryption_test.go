@@ -46,17 +46,6 @@ func (c *cluster) awaitOnlyKey(node int, key api.KeyID) {
 	})
 }
 
-func TestEncryptionNeedsUpgradedMembers(t *testing.T) {
-	run(t, func(t *testing.T, c *cluster) {
-		c.old[1].Store(true)
-		if _, err := c.subscribeKeyed(0, c.keyring(1)).ProposeAndWait(c.ctx(), timed.After(0)); !errors.Is(err, api.ErrUpgradeRequired) {
-			t.Errorf("got %v", err)
-		}
-		c.old[1].Store(false)
-		c.subscribeKeyed(0, c.keyring(1)).timerTakes(time.Second) // nothing was decided
-	})
-}
-
 func TestKeyringLeavesAPlainStructureAlone(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		plain := c.subscribe(0, 0)
@@ -68,9 +57,8 @@ func TestKeyringLeavesAPlainStructureAlone(t *testing.T) {
 			}
 		}
 		plain.after(0)
-		c.old[1].Store(true)
-		if level := plain.AvailableFeatureLevel(); level != 1 {
-			t.Errorf("the structure has level %d, which prevents a rollback", level)
+		if level := c.status(0).FeatureLevel; level != 1 {
+			t.Errorf("the structure has level %d, want 1", level)
 		}
 	})
 }

@@ -80,25 +80,6 @@ func TestEpochBeginsOnceAndSurvivesSnapshots(t *testing.T) {
 	})
 }
 
-func TestEpochWaitsForOldNodes(t *testing.T) {
-	run(t, func(t *testing.T, c *cluster) {
-		c.old[3].Store(true) // no member, but it could subscribe
-		c.Nodes[3].Start()
-		time.Sleep(time.Second)
-		c.replace(nil)
-		k, epochs := c.observeEpochs(0, 0)
-		if got := k.after(0); got.Serial() != 1 || k.AvailableFeatureLevel() != 1 {
-			t.Fatalf("beside an old node, the first change is %+v", got)
-		}
-		c.old[3].Store(false)
-		c.Wait(time.Minute, "the epoch", func() bool { k.after(0); return epochs.Load() == 1 })
-		// Sessions have used the entries before it, so their effects must keep their numbers.
-		if got := k.after(0); got.Epoch.Floor == 0 || got.Epoch.Shared <= uint64(got.Session) {
-			t.Errorf("after the upgrade, a change is %+v", got)
-		}
-	})
-}
-
 func TestSessionsOutwaitReplacedLeases(t *testing.T) {
 	const short, long = 2 * time.Second, time.Minute / 3
 	for name, tc := range map[string]struct{ age, known, own, wait time.Duration }{

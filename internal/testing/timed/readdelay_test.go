@@ -399,42 +399,6 @@ func TestShortReadDelayNamesOneThatWouldDo(t *testing.T) {
 	})
 }
 
-func TestReadDelayNeedsNewMembers(t *testing.T) {
-	run(t, func(t *testing.T, c *cluster) {
-		leader, a, b := c.roles()
-		k := c.subscribe(leader, 0)
-		k.after(0)
-		for _, blocker := range []*atomic.Bool{&c.old[b], &c.unknown[b]} {
-			blocker.Store(true)
-			if e, ok := errors.AsType[*api.UpgradeError](c.tryDelay(a, readDelay)); !ok || !slices.Equal(append(e.Nodes, e.Unknown...), []string{c.Nodes[b].ID.String()}) {
-				t.Errorf("got %v", e)
-			}
-			c.must(c.tryDelay(a, 0))
-			if level := k.AvailableFeatureLevel(); level != 1 {
-				t.Errorf("the group is at level %d", level)
-			}
-			blocker.Store(false)
-		}
-
-		// A genesis with a delay waits for the upgrade, and works meanwhile.
-		c.old[b].Store(true)
-		if err := c.Nodes[a].Host.CheckCreation(rig.Structure(10), api.Options{ReadDelay: readDelay}); !errors.Is(err, api.ErrUpgradeRequired) {
-			t.Errorf("creation: %v", err)
-		}
-		c.structure = c.Born(rig.Structure(10), 3, api.Options{ReadDelay: readDelay})
-		l := newPlain(c, a)
-		l()
-		if err := c.tryDelay(a, 0); !errors.Is(err, api.ErrUpgradeRequired) {
-			t.Errorf("turning it off: %v, and the delay is %s", err, c.status(a).Options.ReadDelay)
-		}
-		c.Wait(time.Minute, "quiescence", c.isQuiesced)
-		c.old[b].Store(false)
-		c.Nodes[b].Stop()
-		c.Nodes[b].Start()
-		c.Wait(time.Minute, "the delay", func() bool { return took(l) >= readDelay })
-	})
-}
-
 // newPlain returns a function that commits a change through channels, which need no feature level.
 func newPlain(c *cluster, node int) func() {
 	sub, err := c.Nodes[node].Host.Subscribe(api.SubscriptionConfig{Structure: c.structure, Provider: func() ([]byte, error) { return nil, nil }})

@@ -8,7 +8,6 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
@@ -257,7 +256,7 @@ func (c *Clock) Tick() (stepped bool) {
 func (c *Clock) probe(now time.Time, routine bool) {
 	var peers []id.Node
 	for _, n := range c.env.LiveNodes() {
-		if level, _ := c.env.LevelOf(n.ID); n.ID != c.env.Node && level >= grouplog.LevelExtended && len(peers) < maxPeers {
+		if n.ID != c.env.Node && len(peers) < maxPeers {
 			peers = append(peers, n.ID)
 		}
 	}

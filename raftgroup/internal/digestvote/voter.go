@@ -25,7 +25,6 @@ const (
 type Voter struct {
 	proposed  uint64 // index of the newest digest that was proposed
 	proposing retry.Backoff
-	givenUp   uint64               // digests up to this index are not proposed: the group has older nodes
 	outvoted  bool                 // outlives the session
 	tied      bool                 // likewise
 	accusedAt uint64               // index of the newest round in which the copy was outvoted or tied
@@ -35,7 +34,7 @@ type Voter struct {
 // Pending returns those of a session's digests that are to be proposed.
 func (v *Voter) Pending(digests []divergence.Vote, session uint64, st *grouplog.State) (votes []divergence.Vote) {
 	for _, vote := range digests {
-		if vote.Session != session || vote.Index <= v.givenUp || st.Deleted || !st.Digests.Accepts(vote.Session, vote.Index) {
+		if vote.Session != session || st.Deleted || !st.Digests.Accepts(vote.Session, vote.Index) {
 			continue
 		}
 		vote.Discounted = v.outvoted
@@ -64,9 +63,6 @@ func (v *Voter) Take(newest uint64, now time.Time) bool {
 
 // RetryNow ends the wait before the pending digests are proposed again.
 func (v *Voter) RetryNow() { v.proposing = retry.Backoff{} }
-
-// GiveUp drops the digests up to an index, because the group has older nodes.
-func (v *Voter) GiveUp(index uint64) { v.givenUp = index }
 
 // IsOutvoted reports whether the last verdict went against the subscription's copy.
 func (v *Voter) IsOutvoted() bool { return v.outvoted }
@@ -103,7 +99,7 @@ type Check struct {
 // digest for it, and producer is nil if that subscription has ended.
 func (c *Check) Verdict(ref snapshot.Ref, producer *Voter, st *grouplog.State, hasLeader bool, now time.Time) (wait, ok bool) {
 	switch {
-	case c == nil || producer != nil && producer.givenUp >= ref.Index:
+	case c == nil:
 		return false, true
 	case !st.Digests.HasVoted(ref.Maker, ref.Index):
 		return producer != nil && st.Digests.Accepts(ref.Maker, ref.Index) && !st.NeedsWitness(ref.Maker), false

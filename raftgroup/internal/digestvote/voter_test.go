@@ -35,7 +35,6 @@ func TestWhichDigestsAreProposed(t *testing.T) {
 	}{
 		"those of the session":                           {Voter{}, "", []divergence.Vote{digests[0], digests[2]}},
 		"none twice":                                     {Voter{}, "aaa", digests[2:]},
-		"none that is given up":                          {Voter{givenUp: 10}, "", digests[2:]},
 		"an outvoted copy's are discounted":              {Voter{outvoted: true}, "aaa", []divergence.Vote{{Session: 3, Index: 20, Discounted: true}}},
 		"so are those after a tie of an earlier session": {Voter{tied: true}, "aaa", []divergence.Vote{{Session: 3, Index: 20, Discounted: true}}},
 		"a tied copy waits for a witness":                {Voter{}, "abc", nil},
@@ -88,7 +87,6 @@ func TestSnapshotWaitsForDigests(t *testing.T) {
 	}{
 		"its own digest is pending": {"", &Voter{}, true, time.Hour, true, false},
 		"its producer has ended":    {"", nil, true, 0, false, false},
-		"the group has older nodes": {"", &Voter{givenUp: 10}, true, 0, false, true},
 		"the others are pending":    {"a", nil, true, digestWait - 1, true, true},
 		"the others are late":       {"a", nil, true, digestWait, false, true},
 		"nobody can vote":           {"a", nil, false, time.Hour, true, true},

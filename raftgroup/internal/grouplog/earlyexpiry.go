@@ -2,8 +2,8 @@ package grouplog
 
 import "bytes"
 
-// earlyExpiryMark begins the nonce of a session that may expire early. To older builds it is a nonce like any
-// other, so the applied state is the same for all, and an older leader waits for the TTL.
+// earlyExpiryMark begins the nonce of a session that may expire early. To the applied state it is a nonce like
+// any other, so it needs no feature level.
 var earlyExpiryMark = []byte("\xffearly\x00\xff")
 
 // MarkEarlyExpiry turns a random nonce into that of a session that may expire early.

@@ -62,7 +62,7 @@ func (f Fork) Finish(snapshot SnapshotRef) (entries []*raftpb.Entry) {
 	if snapshot.Index != 0 {
 		add(KindSnapshotAnnounce, &grouppb.SnapshotAnnounce{Ref: EncodeRef(snapshot), Node: f.Node[:]})
 	}
-	// The first release refuses a snapshot without an incarnation. The level keeps replicas off its nodes.
+	// A snapshot without an incarnation is part of the format from level 1 on.
 	if snapshot.Index != 0 && f.Original.Group.Incarnation.Birth == 0 && f.Original.Level == LevelBase {
 		add(KindFeatureLevel, &grouppb.FeatureLevel{Level: uint32(LevelExtended), Nodes: [][]byte{f.Node[:]}})
 	}

@@ -6,8 +6,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
-// GatedOption is an option that a replica below some feature level does not know. Such a replica drops the option
-// from a genesis, and stops at a change that names it.
+// GatedOption is an option that a change may name only from some feature level on. Stored logs replay by this rule.
 type GatedOption struct {
 	Field api.Option
 	Level Level

@@ -28,6 +28,9 @@ const (
 	// Level5 adds the terms of hashiraft's leaders: their claims, and version 2 of its snapshots.
 	Level5 Level = 5
 
+	// MinPeerLevel is the level that every running peer supports, because the transport refuses older builds.
+	// Gossip and the roster may still list a lower one, for a node that is down or refused.
+	MinPeerLevel = Level5
 	// MaxLevel is the level that this build supports.
 	MaxLevel = Level5
 )

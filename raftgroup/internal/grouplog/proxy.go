@@ -2,7 +2,7 @@ package grouplog
 
 import "bytes"
 
-// proxyMark begins the nonce of a proxy session. To older builds it is a nonce like any other, so the
+// proxyMark begins the nonce of a proxy session. To the log it is a nonce like any other, so the
 // applied state is the same for all.
 var proxyMark = []byte("\xffproxy\x00\xff")
 

@@ -8,7 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
-// ReadDelay is the read delay that is in force. Only an entry sets it: older builds drop Options.ReadDelay
+// ReadDelay is the read delay that is in force. Only an entry sets it: releases below level 2 have dropped Options.ReadDelay
 // from a genesis, so replicas may disagree on that until then. It is replaced, never changed.
 type ReadDelay struct {
 	Delay time.Duration

@@ -4,9 +4,9 @@ import "github.com/copycat-replication/copycat/internal/grouppb"
 
 // voterListLevel is the feature level of Options.VoterDataCenters.
 //
-// Below that level, the list can only come from the genesis. An older build drops it there, so replicas may disagree
-// on it. A replica that has a list therefore proposes the raise, whose record carries the list to all replicas.
-// From then on they agree, and only a change of options alters the list.
+// Below that level, the list can only come from the genesis. Releases up to 0.10 have stored the genesis without it,
+// so replicas may disagree on it. A replica that has a list therefore proposes the raise, whose record carries the list
+// to all replicas. From then on they agree, and only a change of options alters the list.
 const voterListLevel = Level4
 
 // NeededLevel is the level that a node must support to get a replica: the group's own, or that of a pending raise

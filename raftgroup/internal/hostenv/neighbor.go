@@ -47,7 +47,7 @@ func (e *Env) AskNeighborFirst(ctx context.Context, neighbor, leader id.Node, me
 				return err
 			}
 		}
-		// A prompt refusal, such as that of an older release, costs next to nothing.
+		// A prompt refusal costs next to nothing.
 		if now := e.Clock.Now(); now.Sub(began) >= neighborMargin {
 			e.slowNeighbors.add(neighbor, now)
 		}

@@ -22,7 +22,7 @@ func (e *Env) ClusterLevel() grouplog.Level {
 		level, _ := e.LevelOf(n.ID)
 		lowest = min(lowest, level)
 	}
-	return lowest
+	return max(lowest, grouplog.MinPeerLevel)
 }
 
 // SendNode queues a message from host to host, which belongs to no group. It may be lost.

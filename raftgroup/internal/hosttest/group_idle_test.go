@@ -2,7 +2,6 @@ package hosttest_test
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -10,13 +9,10 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
-	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
 // tap lets a test see or change every message that a host sends.
@@ -57,32 +53,6 @@ func TestIdleTrafficDoesNotGrowWithTheGroups(t *testing.T) {
 		if down := sentWith(40); few == 0 || many > 2*few || down > many {
 			t.Errorf("%d bytes with 4 groups, %d with 40, and %d while a node is down", few, many, down)
 		}
-	})
-}
-
-func TestAuditListsGroupsForAnOlderPeer(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c := rig.New(t, 3, 2)
-		c.Tune = func(cfg *raftgroup.Config) {
-			cfg.Network = tap{cfg.Network, func(m *api.Message) {
-				var pong grouppb.NodePong
-				if m.Group == (id.Group{}) && m.Payload[0] == wire.KindPong && wire.Decode(m.Payload[1:], &pong) == nil {
-					pong.Digest = 0
-					m.Payload = grouplog.Marshal(&pong, wire.KindPong)
-				}
-			}}
-		}
-		s := c.Born(rig.Structure(3), 3, api.Options{})
-		awaitQuiet(c)
-		time.Sleep(time.Second)
-		leader, others := leaderOf(c, s)
-		if err := removeReplica(leader.Host, s); err != nil {
-			t.Fatal(err)
-		}
-		c.Wait(3*time.Second, "another leader", func() bool {
-			return slices.ContainsFunc(others, func(n *rig.Node) bool { return n.Host.Groups()[0].IsLeader })
-		})
 	})
 }
 

@@ -106,7 +106,7 @@ func (p *Pairs) Follows(node id.Node) bool { return p.with(node).followed > 0 }
 
 // audit is the state of the audit of one peer.
 type audit struct {
-	compared bool   // the peer sends digests; builds below feature level 3 do not
+	compared bool   // a pong has arrived
 	mismatch uint64 // the difference at the last pong
 	listed   int    // groups, since that changed or a group quiesced
 	cursor   int    // the next group to list
@@ -120,7 +120,7 @@ func (w *Watch[T]) Compare(node id.Node, got, expected uint64) {
 		if p.mismatch != got-expected {
 			p.listed = 0
 		}
-		p.compared, p.mismatch = got != 0, got-expected
+		p.compared, p.mismatch = true, got-expected
 	}
 }
 

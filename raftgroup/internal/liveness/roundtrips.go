@@ -38,7 +38,7 @@ type RoundTrips struct {
 	ownBegan time.Time
 }
 
-// measuredTrips is the last answer of a node. A node that does not answer, such as one of an older release, has no trips.
+// measuredTrips is the last answer of a node. A node that does not answer has no trips.
 type measuredTrips struct {
 	trips   *grouppb.RoundTrips
 	askedAt time.Time

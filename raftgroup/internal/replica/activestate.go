@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
+	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
 	"github.com/copycat-replication/copycat/snapshot"
 )
@@ -29,13 +30,13 @@ type activeState struct {
 	prompts       standingPrompts
 	replacement   replacement
 	earlyCampaign earlyCampaign
-	optionsRaise  *optionsRaise // nil until the options need a feature level
 
 	// A quiesced replica does not miss the rest.
 	hinted          commithint.Follower
 	guard           history.Guard
 	reclaim         reclaimer
-	skippedLog      int64 // the last extended log, in which readers may still be
+	optionsRaise    retry.Backoff // of the feature level that the options need
+	skippedLog      int64         // the last extended log, in which readers may still be
 	firstCatchUp    firstCatchUp
 	failedCampaigns cadence.FailedCampaigns
 	preVotedAt      time.Time // when this replica last sent a pre-vote request
@@ -57,7 +58,7 @@ func (a *activeState) isSettled() bool {
 // and the snapshots that the replica's record names.
 func (a *activeState) isRestorable(lead id.Replica, term uint64, named [2]snapshot.Ref) bool {
 	return a.isSettled() && a.reads.isIdle() && a.senders.isIdle() && a.relay.IsIdle() && a.prompts.isIdle() && a.replacement.isIdle() &&
-		a.earlyCampaign.isRestorable(lead, term) && a.snaps.IsRestorable(named) && a.optionsRaise.isIdle()
+		a.earlyCampaign.isRestorable(lead, term) && a.snaps.IsRestorable(named)
 }
 
 // leaderState is the part of a replica's state that only a leader needs: who becomes

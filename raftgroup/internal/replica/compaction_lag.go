@@ -86,13 +86,12 @@ func (l *laggards) readers(g *Replica, horizon uint64) (readers retention.Lag, u
 }
 
 // onQuiescing follows an offer to quiesce. A leader makes one when every member has the whole log, except the absent ones.
-// A leader of an older release does not tell of those, so this node's gossip counts too, although it may learn of a failure later.
 func (l *laggards) onQuiescing(g *Replica, offer *grouppb.Quiet) {
 	if !l.holding || offer.SubscriberAbsent {
 		return
 	}
 	for _, s := range g.state.Sessions.Live {
-		if _, member := g.state.ReplicaOn(s.Node); !member || !isLive(s.Node, g.host.LiveNodes()) {
+		if _, member := g.state.ReplicaOn(s.Node); !member {
 			return
 		}
 	}

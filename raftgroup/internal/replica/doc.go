@@ -40,7 +40,6 @@
 //   - timing (timing.go, features.go, leases.go): feature levels, log time, timers and session TTLs.
 //   - earlyExpiry (earlyexpiry.go): sessions that end as soon as their node seems lost.
 //   - delayState (readdelay.go): hiding committed entries for the read delay.
-//   - optionsRaise (gatedoptions.go): the feature level that the options need.
 //   - earlyCampaign and quietness: elections and quiescence.
 //   - heldNotices (turns.go): appends that are held back.
 //   - leaderContact (standing.go): whether the replica still belongs to its group.

@@ -16,10 +16,9 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
 
-// A replica stops at an entry kind that its binary does not know. So the replica of a subscription that
-// needs a higher feature level lists the nodes that advertise it, and proposes the raise. The leader appends
-// that only if the list covers every member and no membership change is in flight. After the raise, the
-// log refuses to give a replica ID to an older node.
+// A replica stops at an entry kind that its binary does not know. So a replica that needs a higher feature level
+// proposes a raise that lists the nodes which support it. The leader appends that only if the list covers every
+// member and no membership change is in flight. After the raise, the log refuses to give a replica ID to an older node.
 
 // unknownLevelWait is how long gossip has to learn the version of a member.
 const unknownLevelWait = 10 * time.Second
@@ -31,7 +30,7 @@ type levelRequest struct {
 	unknownSince time.Time
 }
 
-// requestLevel admits a subscription once the group has its level, its key and its epoch, or ends it with an UpgradeError.
+// requestLevel admits a subscription once the group has its level, its key and its epoch.
 func (ss *sessions) requestLevel(g *Replica, sub *Session) {
 	r, want := &sub.level, sub.Level()
 	sub.port.NoteLevel(g.state.Level)
@@ -39,20 +38,13 @@ func (ss *sessions) requestLevel(g *Replica, sub *Session) {
 	sub.proposeKey(g)
 	switch {
 	case sub.NeedsEpoch() && !sub.finished && g.succession.beginEpoch(g):
-		return
 	case want == grouplog.LevelBase || r.granted || sub.finished:
-		return
-	case g.state.Level >= want && !keyed:
-		return
-	case g.state.Level >= want:
+	case g.state.Level < want:
+		g.raiseUnsurveyed(&r.raising, want)
+	case keyed:
 		r.granted = true
 		sub.port.Admit()
 		ss.openSession(g, sub)
-		return
-	}
-	if blocked := r.raise(g, want); blocked != nil {
-		sub.finished = true
-		sub.Dismiss(blocked, 0)
 	}
 }
 
@@ -89,12 +81,36 @@ func (g *Replica) raiseForJoiner(want grouplog.Level) {
 	}
 }
 
+// takeRaise reports whether to propose a raise now. A replica that is not current proposes none, because its
+// applied membership may be long out of date.
+func (g *Replica) takeRaise(raising *retry.Backoff) bool {
+	if g.lead == raft.None || !g.isMember() || g.catchingUp {
+		return false
+	}
+	knowsTerm := g.state.Term == g.rn.term() || g.isFirstLeader()
+	return knowsTerm && raising.Take(g.now, g.host.TickInterval/2)
+}
+
+// raiseUnsurveyed proposes a level up to grouplog.MinPeerLevel from time to time. No node can prevent that, but
+// the log applies only a raise that lists every member.
+func (g *Replica) raiseUnsurveyed(raising *retry.Backoff, want grouplog.Level) {
+	if !g.takeRaise(raising) {
+		return
+	}
+	nodes := hostenv.NodesOf(g.state.Members)
+	for _, intent := range g.state.Intents {
+		nodes = append(nodes, intent.Node)
+	}
+	proposeOrRetry(g, grouplog.KindFeatureLevel, g.state.Raise(want, nodes...))
+}
+
 // raise proposes a level from time to time, or returns the nodes that prevent it.
 func (r *levelRequest) raise(g *Replica, want grouplog.Level) *api.UpgradeError {
-	switch {
-	case g.lead == raft.None || !g.isMember() || g.state.Term != g.rn.term() && !g.isFirstLeader() || g.catchingUp:
-		return nil // the applied membership may be long out of date
-	case !r.raising.Take(g.now, g.host.TickInterval/2):
+	if want <= grouplog.MinPeerLevel {
+		g.raiseUnsurveyed(&r.raising, want)
+		return nil
+	}
+	if !g.takeRaise(&r.raising) {
 		return nil
 	}
 	raise, blocked := surveyLevel(g.host.Env, g.state, want)
@@ -170,7 +186,7 @@ func (d *leaderDuties) mayRaise(g *Replica, data []byte) bool {
 
 // eligibleNodes marks the nodes that are too old for the group, so that placement passes over them.
 func eligibleNodes(env *hostenv.Env, want grouplog.Level, nodes []api.Node) []api.Node {
-	if want == grouplog.LevelBase {
+	if want <= grouplog.MinPeerLevel {
 		return nodes
 	}
 	return withoutVotes(nodes, func(node id.Node) bool {
@@ -189,19 +205,14 @@ func withoutVotes(nodes []api.Node, unfit func(id.Node) bool) []api.Node {
 }
 
 // level2Record is a record that the group needs, and that needs feature level 2.
-type level2Record struct {
-	level     levelRequest
-	proposing retry.Backoff
-	blockedAt time.Time // when older nodes were last seen to prevent it
-}
+type level2Record struct{ raising, proposing retry.Backoff }
 
-// isBlocked reports whether it is too early to look for older nodes again.
-func (r *level2Record) isBlocked(now time.Time) bool {
-	return !r.blockedAt.IsZero() && now.Sub(r.blockedAt) < upgradeCheck
-}
-
-// propose proposes the record from time to time.
+// propose proposes the record from time to time, or first the raise.
 func (r *level2Record) propose(g *Replica, kind grouplog.Kind, body grouplog.Record) {
+	if g.state.Level < grouplog.Level2 {
+		g.raiseUnsurveyed(&r.raising, grouplog.Level2)
+		return
+	}
 	if g.lead != raft.None && r.proposing.Take(g.now, g.host.TickInterval/2) {
 		proposeOrRetry(g, kind, body)
 	}

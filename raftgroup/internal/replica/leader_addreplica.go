@@ -28,7 +28,7 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 	}
 	if grouplog.Level(ask.Request.Level) < g.state.NeededLevel() {
 		err := &api.UpgradeError{Structure: g.key.Structure, Nodes: []string{ask.Node.String()}}
-		g.host.WarnPeer(g.log, ask.Node, "replica refused", "error", err) // the first release does not report it
+		g.host.WarnPeer(g.log, ask.Node, "replica refused", "error", err)
 		reply(nil, fmt.Errorf("%w: %w", wire.ErrRefused, err))
 		return
 	}

@@ -27,7 +27,7 @@ func (ask Move) serve(g *Replica, reply func(rebalance.Moved, error)) {
 }
 
 // operatorsTransfer is the context of a MsgTimeoutNow that an operator has asked for. The new leader then stays for
-// its term, wherever the writes come from. Raft and older releases ignore it.
+// its term, wherever the writes come from. Raft ignores it.
 const operatorsTransfer = "operator"
 
 // Transfer asks the leader to begin a leadership transfer, for an operator.

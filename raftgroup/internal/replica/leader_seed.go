@@ -28,7 +28,7 @@ type joinerSite struct {
 	until time.Time
 }
 
-// noteSite records a joiner's data center. Older releases name none.
+// noteSite records a joiner's data center. A node may have none.
 func (a *admission) noteSite(node id.Node, site string, now time.Time) {
 	a.sites = slices.DeleteFunc(a.sites, func(s joinerSite) bool { return s.node == node || now.After(s.until) })
 	if site != "" {

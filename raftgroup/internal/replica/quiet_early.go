@@ -50,8 +50,7 @@ func (g *Replica) mayQuiesceEarly() bool {
 	return !offerAt.IsZero() && !g.now.Before(offerAt)
 }
 
-// kind is the message that makes the offer. Older builds would never record the commit index if they quiesced
-// right after a write, so an early offer has a kind that they ignore.
+// kind is the message that makes the offer. After an early one, a follower has to record the commit index later.
 func (o *quietOffer) kind() grouppb.Quiet_Kind {
 	if o.early {
 		return grouppb.Quiet_EARLY_OFFER

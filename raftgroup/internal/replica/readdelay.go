@@ -2,7 +2,6 @@ package replica
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -73,22 +72,12 @@ func (d *delayState) step(g *Replica) {
 		if g.isLeader() && g.cursor.visible() >= g.state.Index {
 			d.propose(g, grouplog.KindDeleted, &grouppb.Deleted{AfterDelay: true})
 		}
-	case !g.state.NeedsReadDelay():
-	case g.state.Level >= grouplog.Level2:
-		d.blockedAt = time.Time{}
+	case g.state.NeedsReadDelay():
 		d.propose(g, grouplog.KindOptions, g.state.InitialReadDelay())
-	case d.isBlocked(g.now):
-	case d.level.raise(g, grouplog.Level2) != nil:
-		d.blockedAt = g.now
 	}
 }
 
 // errDeleting has the caller ask again, without revealing the deletion.
 func errDeleting(g *Replica) error {
 	return fmt.Errorf("group %s: %w: waiting for its read delay", g.key, api.ErrBusy)
-}
-
-// awaitsReadDelay reports whether the delay of the genesis is about to take effect.
-func awaitsReadDelay(g *Replica) bool {
-	return g.state.NeedsReadDelay() && delayOf(g).blockedAt.IsZero()
 }

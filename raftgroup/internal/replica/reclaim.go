@@ -86,7 +86,7 @@ func (s *Session) wantsSnapshot(g *Replica) bool {
 }
 
 // requestSnapshot asks the group for a snapshot by a subscription here. That needs nothing of the leader, which
-// may have no subscriber or run an older release.
+// may have no subscriber.
 func (r *reclaimer) requestSnapshot(g *Replica) {
 	i := slices.IndexFunc(g.sessions.subs, func(s *Session) bool { return s.wantsSnapshot(g) })
 	if r.NoteWanted(i >= 0, g.now); i < 0 {

@@ -180,12 +180,8 @@ func (ask Alter) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		reply(nil, fmt.Errorf("group %s: %w", g.key, err))
 		return
 	}
-	change, ready, blocked := prepareAlter(g, ask.Change)
-	switch {
-	case blocked != nil:
-		reply(&grouppb.AlterResponse{Blockers: &grouppb.LevelBlockers{OldNodes: blocked.Nodes, UnknownNodes: blocked.Unknown}}, nil)
-		return
-	case !ready:
+	change, ready := prepareAlter(g, ask.Change)
+	if !ready {
 		reply(nil, fmt.Errorf("group %s: %w: its feature level is being raised", g.key, api.ErrBusy))
 		return
 	}

@@ -8,33 +8,21 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
-// A build below feature level 4 drops the list of data centers from a genesis, and stops at a change that names it.
-
 var sceneList = []string{"c", "a"}
 
-// listScene has three voters. Node 3 advertises lastLevel, which is unknown if it is zero.
-type listScene struct {
-	*scene
-	lastLevel grouplog.Level
-}
+// listScene has three voters. The roster knows only an old level of node 2, and none of node 3.
+type listScene struct{ *scene }
 
-func newListScene(t *testing.T, lastLevel grouplog.Level, genesisList []string) *listScene {
+func newListScene(t *testing.T, genesisList []string) *listScene {
 	t.Helper()
-	s := &listScene{lastLevel: lastLevel}
-	s.scene = newEmptyScene(t, layout{sites: "abc", tune: func(c *hostenv.Config) {
-		c.FeatureLevel = func(node id.Node) (uint32, bool) {
-			if nodeNumber(node) == 3 {
-				return uint32(s.lastLevel), s.lastLevel != 0
-			}
-			return uint32(grouplog.Level4), true
-		}
-	}})
+	s := &listScene{newEmptyScene(t, layout{sites: "abc", tune: func(c *hostenv.Config) {
+		c.FeatureLevel = func(node id.Node) (uint32, bool) { return uint32(grouplog.LevelExtended), nodeNumber(node) != 3 }
+	}})}
 	s.must(s.found(api.Genesis{
 		Group: id.Group{Structure: id.Structure{7}}, Token: api.Token{1},
 		Members: map[id.Replica]id.Node{1: s.node(1).id, 2: s.node(2).id, 3: s.node(3).id},
@@ -47,7 +35,7 @@ func newListScene(t *testing.T, lastLevel grouplog.Level, genesisList []string) 
 
 func (s *listScene) expectAll(level grouplog.Level, list []string) {
 	s.t.Helper()
-	s.pass(2 * upgradeCheck)
+	s.pass(2 * time.Second)
 	for _, n := range s.nodes {
 		if st := s.status(n.n); st.FeatureLevel != uint32(level) || !slices.Equal(st.Options.VoterDataCenters, list) {
 			s.t.Fatalf("node %d has level %d and the list %q, want %d and %q", n.n, st.FeatureLevel, st.Options.VoterDataCenters, level, list)
@@ -55,8 +43,8 @@ func (s *listScene) expectAll(level grouplog.Level, list []string) {
 	}
 }
 
-// alterList sets the list together with another option, and returns the nodes that prevent it.
-func (s *listScene) alterList(list []string, snapshotEntries uint64) (oldNodes []string) {
+// alterList sets the list together with another option.
+func (s *listScene) alterList(list []string, snapshotEntries uint64) {
 	s.t.Helper()
 	change := api.OptionsChange{
 		Options: api.Options{VoterDataCenters: list, SnapshotEntries: snapshotEntries},
@@ -64,82 +52,53 @@ func (s *listScene) alterList(list []string, snapshotEntries uint64) (oldNodes [
 	}
 	s.await(time.Second, "an answer", func() bool {
 		return *s.call(1, func(ctx context.Context) error {
-			answer, err := Ask(ctx, s.replica(1), Alter{change})
-			if response, ok := answer.(*grouppb.AlterResponse); ok {
-				oldNodes = response.GetBlockers().GetOldNodes()
-			}
+			_, err := Ask(ctx, s.replica(1), Alter{change})
 			if err != nil && !errors.Is(err, api.ErrBusy) {
 				s.t.Error(err)
 			}
 			return err
 		})
 	})
-	return oldNodes
 }
 
-func TestSessionsWaitForTheRaiseOfAGenesisList(t *testing.T) {
+func TestGenesisListRaisesTheLevelWithoutASurvey(t *testing.T) {
 	t.Parallel()
-	s := newListScene(t, 0, sceneList)
-	if s.expectAll(grouplog.LevelBase, sceneList); s.session(1) != 0 {
-		t.Error("a session has opened while the raise was pending")
-	}
-	s.lastLevel = grouplog.Level4
+	s := newListScene(t, sceneList)
 	if s.expectAll(grouplog.Level4, sceneList); s.session(1) == 0 {
 		t.Error("no session has opened after the raise")
 	}
 }
 
-func TestOlderMemberDelaysOnlyTheRaiseOfAGenesisList(t *testing.T) {
-	t.Parallel()
-	s := newListScene(t, grouplog.Level3, sceneList)
-	s.write(1, "first")
-	s.expect(1, "first")
-	s.expectAll(grouplog.LevelBase, sceneList)
-	s.lastLevel = grouplog.Level4
-	s.expectAll(grouplog.Level4, sceneList)
-}
-
-// Node 3 has stored the genesis with an older build. Its raise comes first, because the others take it for old.
+// Node 3 has stored the genesis with an older build, and so without the list.
 func TestLeaderRefusesARaiseThatLacksItsList(t *testing.T) {
 	t.Parallel()
-	s := newListScene(t, grouplog.Level3, sceneList)
-	raiseOn := func(n int) {
-		for range 3 { // the leader drops a raise until it has checked its clock
-			s.must(s.inStep(s.node(n), func(g *Replica) {
-				s.must(g.proposeRecord(grouplog.KindFeatureLevel, g.state.Raise(grouplog.Level4, hostenv.NodesOf(g.state.Members)...)))
-			}))
-			s.pass(time.Second)
+	s := newListScene(t, nil)
+	s.must(s.inStep(s.node(1), func(g *Replica) {
+		raise := func() []byte {
+			return grouplog.EncodeRecord(grouplog.KindFeatureLevel, g.state.Raise(grouplog.Level4, hostenv.NodesOf(g.state.Members)...))
 		}
-	}
-	s.must(s.inStep(s.node(3), func(g *Replica) { g.state.Options.VoterDataCenters = nil }))
-	if raiseOn(3); s.status(1).FeatureLevel != 0 {
-		t.Fatalf("the raise has passed, and has left the list %q", s.status(1).Options.VoterDataCenters)
-	}
-	raiseOn(2)
+		without := raise()
+		g.state.Options.VoterDataCenters = sceneList
+		if g.leader.mayRaise(g, without) || !g.leader.mayRaise(g, raise()) {
+			t.Error("the leader must admit only the raise that has the list")
+		}
+	}))
 	s.expectAll(grouplog.Level4, sceneList)
 }
 
 func TestOnlySettingAListRaisesTheLevel(t *testing.T) {
 	t.Parallel()
-	s := newListScene(t, grouplog.Level3, nil)
+	s := newListScene(t, nil)
 	expectEntries := func(want uint64) {
 		t.Helper()
 		if got := s.status(3).Options.SnapshotEntries; got != want {
 			t.Errorf("the other option is %d, want %d", got, want)
 		}
 	}
-	if old := s.alterList(nil, 100); old != nil {
-		t.Errorf("nodes %v prevent clearing a list that is not set", old)
-	}
-	if old := s.alterList(sceneList, 200); !slices.Equal(old, []string{s.node(3).id.String()}) {
-		t.Errorf("nodes %v prevent the list, want node 3", old)
-	}
+	s.alterList(nil, 100)
 	s.expectAll(grouplog.LevelBase, nil)
 	expectEntries(100)
 
-	s.lastLevel = grouplog.Level4
-	s.alterList(nil, 300)
-	s.expectAll(grouplog.LevelBase, nil)
 	s.alterList(sceneList, 400)
 	s.expectAll(grouplog.Level4, sceneList)
 	s.alterList(nil, 500)
@@ -150,7 +109,7 @@ func TestOnlySettingAListRaisesTheLevel(t *testing.T) {
 // A new leader is in this position with the entries of its predecessor.
 func TestClearingDoesNotMissAListThatIsNotAppliedYet(t *testing.T) {
 	t.Parallel()
-	s := newListScene(t, grouplog.Level4, sceneList)
+	s := newListScene(t, sceneList)
 	s.alterList(nil, 100)
 	answers := map[int]error{}
 	s.holdOnly(link{from: 1, to: 2}, link{from: 1, to: 3})

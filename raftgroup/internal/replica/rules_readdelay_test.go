@@ -7,9 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
@@ -22,7 +20,6 @@ func delayScene(t *testing.T) *scene {
 	t.Helper()
 	return newScene(t, layout{sites: "aaa", tune: func(c *hostenv.Config) {
 		c.CompactionTail = 1
-		c.FeatureLevel = func(id.Node) (uint32, bool) { return uint32(grouplog.Level2), true }
 	}})
 }
 

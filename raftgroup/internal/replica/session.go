@@ -33,7 +33,6 @@ type Session struct {
 	level            levelRequest
 	keys             *keyholder.Holder
 	voter            digestvote.Voter
-	digestLevel      levelRequest
 	refused          bool // the structure had no room for its session
 	started          bool
 	finished         bool

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"fmt"
 	"slices"
 	"sync"
 
@@ -126,10 +125,7 @@ func (s *Session) voteDigests(g *Replica) {
 	}
 	switch newest, level := votes[len(votes)-1].Index, grouplog.KindDigest.Level(); {
 	case g.state.Level < level:
-		if blocked := s.digestLevel.raise(g, level); blocked != nil {
-			v.GiveUp(newest)
-			s.Report(fmt.Errorf("digests are not compared: %w", blocked))
-		}
+		g.raiseUnsurveyed(&s.level.raising, level)
 	case v.Take(newest, g.now):
 		for _, vote := range votes {
 			proposeOrRetry(g, grouplog.KindDigest, vote.Encode())

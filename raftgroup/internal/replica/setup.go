@@ -20,9 +20,9 @@ func spansWAN(genesis *api.Genesis, distant func(id.Node) bool) bool {
 }
 
 // campaignFirst begins a new group's first election. Across a WAN it skips the pre-vote: term 1 can depose
-// no leader. The request then overtakes the start of the other replicas, and older nodes would drop it.
+// no leader. The request then overtakes the start of the other replicas.
 func (g *Replica) campaignFirst() {
-	if g.rn == nil || g.rn.term() != 0 || !spansWAN(&g.genesis, g.host.Distant) || g.host.ClusterLevel() < grouplog.Level2 {
+	if g.rn == nil || g.rn.term() != 0 || !spansWAN(&g.genesis, g.host.Distant) {
 		g.campaignAtBirth()
 		return
 	}

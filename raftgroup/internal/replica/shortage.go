@@ -105,9 +105,8 @@ func (w *appender) nextCompaction() int {
 // sendDiskNotices tells the other members whether this node's disk is full.
 func (g *Replica) sendDiskNotices() {
 	for _, r := range memberReplicas(g.state.Conf) {
-		node := g.state.Members[r]
-		if level, _ := g.host.LevelOf(node); r != g.self && level >= grouplog.Level2 {
-			g.tell(r, node, wire.EncodeDiskNotice(g.health.IsDiskFull()))
+		if r != g.self {
+			g.tell(r, g.state.Members[r], wire.EncodeDiskNotice(g.health.IsDiskFull()))
 		}
 	}
 }

@@ -9,15 +9,10 @@ import (
 )
 
 // A restored, recovered or re-created group replaces a history whose numbers and leases live on elsewhere.
-// Its genesis says so. The offline tools write nothing else, since they cannot know which builds will run
-// the group. The running group begins an epoch when a subscriber needs one and no node is too old for it.
+// Its genesis says so. The running group begins an epoch when a subscriber needs one.
 
-const (
-	// upgradeCheck is how often a replica looks whether older nodes still prevent its epoch.
-	upgradeCheck = time.Second
-	// maxClockOffset is by how much the clock that dated a deletion or a recovery may be behind log time.
-	maxClockOffset = time.Minute
-)
+// maxClockOffset is by how much the clock that dated a deletion or a recovery may be behind log time.
+const maxClockOffset = time.Minute
 
 // succession is a replica's state for a genesis with a Succession. It is nil otherwise.
 type succession struct {
@@ -41,19 +36,12 @@ func newSuccession(replaced *api.Succession, now time.Time) *succession {
 	return s
 }
 
-// beginEpoch proposes the group's epoch if it is due, and reports whether it is worth waiting for.
+// beginEpoch proposes the group's epoch if it is due, and reports whether it is.
 func (s *succession) beginEpoch(g *Replica) (pending bool) {
-	switch {
-	case s == nil || g.state.Epoch.BelongsTo(&g.genesis):
-		return false
-	case g.state.Level >= grouplog.Level2:
-		s.propose(g, grouplog.KindEpoch, grouplog.BeginEpoch(&g.genesis))
-	case s.isBlocked(g.now):
-		return false
-	case g.host.ClusterLevel() < grouplog.Level2 || s.level.raise(g, grouplog.Level2) != nil:
-		s.blockedAt = g.now
+	if s == nil || g.state.Epoch.BelongsTo(&g.genesis) {
 		return false
 	}
+	s.propose(g, grouplog.KindEpoch, grouplog.BeginEpoch(&g.genesis))
 	return true
 }
 

@@ -14,8 +14,8 @@ import (
 )
 
 // A snapshot crosses the WAN once for each data center. The delegate there fetches it, and its neighbors wait and then
-// fetch it from the delegate. They wait only while the delegate shows progress, so one that is dead, stalled or of an
-// older release costs them a few seconds at most, and then a transfer of their own. In a data center without a member,
+// fetch it from the delegate. They wait only while the delegate shows progress, so one that is dead or stalled
+// costs them a few seconds at most, and then a transfer of their own. In a data center without a member,
 // the first node that has asked for a replica is the delegate.
 
 const (

@@ -12,8 +12,7 @@ import (
 // worth a transfer only now and then. The producer therefore announces most snapshots of a large state as optional,
 // and replicas in other data centers skip those. The others are shared: every replica takes them.
 //
-// The producer decides, and the log carries the result. So all sites take the same snapshots, and an older release,
-// which announces none as optional and ignores the mark, takes part unchanged.
+// The producer decides, and the log carries the result. So all sites take the same snapshots.
 //
 // Perhaps nobody can replace the file of an optional snapshot. The voters in the producer's data center therefore
 // keep the log after the last shared snapshot, from which they can fall back.

@@ -37,7 +37,7 @@ func extensionsOf(user api.StateMachine) (x extensions) {
 	return x
 }
 
-// needsLevel reports whether the machine depends on anything that the first release lacks.
+// needsLevel reports whether the machine depends on anything that feature level 0 lacks.
 func (x *extensions) needsLevel() bool {
 	return x.applier != nil || x.observer != nil || x.timers != nil || x.epochs != nil
 }

@@ -216,7 +216,7 @@ func (m *machine) fail(err error, stack []byte) {
 // fails harms nothing: the next subscription is asked.
 func (m *machine) capture(r *rendezvous) {
 	if m.proxy {
-		return // an older leader has asked
+		return // it has no state, but the stored log of an early release may ask it
 	}
 	if r.invitation != nil && !m.acceptInvitation(r) {
 		return

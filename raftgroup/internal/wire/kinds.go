@@ -20,13 +20,13 @@ const (
 	KindCommitHint     = 10 // a term and an index: what is committed once the receiver has it (package commithint)
 	KindMembership     = 11 // a term and a raftpb.SnapshotMetadata: what the sender has applied (replica/confchange.go)
 
-	// From host to host, and only to nodes of feature level 1.
+	// From host to host.
 	KindClockProbe   = 12 // a grouppb.ClockProbe
 	KindClockReply   = 13 // the same, with the sender's time of day
 	KindKeepAlive    = 14 // a grouppb.KeepAlives
 	KindKeepAliveAck = 15 // the same, with the sessions that were renewed
 
-	// Between replicas, and only to nodes of feature level 2 (replica/shortage.go).
+	// Between replicas (replica/shortage.go).
 	KindDiskNotice   = 20 // one byte: whether the sender's disk is full
 	KindSnapshotHint = 21 // the index and size of the leader's snapshot
 )

@@ -14,7 +14,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
-	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -75,7 +74,7 @@ type answer struct {
 
 	Keep      time.Duration `json:",omitzero"` // the longest that a candidate on this node wants
 	Ancestors []string      `json:",omitempty"`
-	// Promotion is the last one that the node has followed, or zero. An earlier release sends none.
+	// Promotion is the last one that the node has followed, or zero.
 	Promotion *uint32 `json:",omitempty"`
 	// Witness says that the node has heard from a working archiver since its own start.
 	Witness bool `json:",omitzero"`
@@ -223,7 +222,7 @@ func (s *Service) Tail(ctx context.Context, node id.Node, req TailRequest) (raft
 	}
 	var a tailAnswer
 	if len(data) < 4 || uint64(binary.LittleEndian.Uint32(data)) > uint64(len(data)-4) {
-		return raftgroup.LogRun{}, fmt.Errorf("node %s cannot serve the archiver: %w", node, api.ErrUpgradeRequired)
+		return raftgroup.LogRun{}, fmt.Errorf("%w: the log from node %s is cut off", transport.ErrMalformed, node)
 	}
 	end := 4 + int(binary.LittleEndian.Uint32(data))
 	if err := json.Unmarshal(data[4:end], &a); err != nil {

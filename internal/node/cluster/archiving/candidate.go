@@ -42,7 +42,7 @@ const (
 type standing struct {
 	Rank rank
 	Name string // starts with the node's ID
-	// Recovery is that of the catalog whose timeline the candidate has last loaded. An earlier release sends none.
+	// Recovery is that of the catalog whose timeline the candidate has last loaded.
 	Recovery uint32 `json:",omitzero"`
 }
 

@@ -255,7 +255,7 @@ func (s *Service) End(ctx context.Context) error {
 	})...)
 }
 
-// refused starts a refusal to end. An older build answers something else, and has nothing to forget.
+// refused starts a refusal to end.
 const refused = "refused: "
 
 func (s *Service) forget() error {

@@ -10,9 +10,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/placement"
 )
 
-// relayVersion is the first protocol version whose nodes relay connections: feature level 2.
-const relayVersion = 3
-
 // Relays implements transport.Config.Relays. Gossip probes through third nodes, so no relay leads to a
 // node that it reports dead.
 func (v *View) Relays(to id.Node) []id.Node {
@@ -45,7 +42,7 @@ func preferThirdSites(nodes []gossip.Node, here, there string) {
 func relaysAmong(nodes []gossip.Node, to id.Node) (relays []id.Node) {
 	turn, taken := make(map[id.Node]int), make(map[string]int)
 	for _, o := range nodes {
-		if o.ID != to && o.Version >= relayVersion {
+		if o.ID != to {
 			taken[o.DataCenter]++
 			relays, turn[o.ID] = append(relays, o.ID), taken[o.DataCenter]
 		}

@@ -12,10 +12,9 @@ func TestRelaysCoverEachDataCenterFirst(t *testing.T) {
 	t.Parallel()
 	var nodes []gossip.Node
 	for i, center := range []string{"a", "a", "a", "b", "b", "c", "c"} {
-		nodes = append(nodes, gossip.Node{ID: id.Node{byte(i)}, DataCenter: center, Version: relayVersion})
+		nodes = append(nodes, gossip.Node{ID: id.Node{byte(i)}, DataCenter: center})
 	}
-	nodes[5].Version--
-	if got, want := relaysAmong(nodes, id.Node{3}), []id.Node{{0}, {4}, {6}, {1}, {2}}; !slices.Equal(got, want) {
+	if got, want := relaysAmong(nodes, id.Node{3}), []id.Node{{0}, {4}, {5}, {1}, {6}, {2}}; !slices.Equal(got, want) {
 		t.Errorf("relays %v, want %v", got, want)
 	}
 }

@@ -30,9 +30,6 @@ func MayVote(o gossip.Node) bool { return !o.Left && !o.NonVoting && !o.Drained 
 func (v *View) Picker(ctx context.Context, s id.Structure, opt api.Options) catalog.Picker {
 	return func(without []id.Node) []id.Node {
 		picked := v.candidates(s, opt, without)
-		if len(v.tooOldForList(opt, picked)) > 0 {
-			return nil
-		}
 		if len(picked) >= FirstVoters || opt.WithDefaults().Voters < FirstVoters {
 			return picked
 		}
@@ -45,30 +42,6 @@ func (v *View) Picker(ctx context.Context, s id.Structure, opt api.Options) cata
 		}
 		return picked
 	}
-}
-
-// listLevel is the feature level of Options.VoterDataCenters.
-const listLevel = 4
-
-// tooOldForList returns the nodes that could become first voters and would drop the options' list of data centers.
-func (v *View) tooOldForList(opt api.Options, picked []id.Node) []id.Node {
-	if len(opt.VoterDataCenters) == 0 {
-		return nil
-	}
-	return belowListLevel(picked, v.DeferrableVoters(opt), v.FeatureLevel)
-}
-
-// belowListLevel returns the older ones of the picked nodes. If too few were picked, a deferrable node may get a voter
-// although it is down, so those count too.
-func belowListLevel(picked, deferrable []id.Node, levelOf func(id.Node) (level uint32, known bool)) []id.Node {
-	nodes := slices.Clone(picked)
-	if len(picked) < FirstVoters {
-		nodes = append(nodes, slices.DeleteFunc(deferrable, func(n id.Node) bool { return slices.Contains(picked, n) })...)
-	}
-	return slices.DeleteFunc(nodes, func(node id.Node) bool {
-		level, known := levelOf(node)
-		return !known || level >= listLevel
-	})
 }
 
 // candidates returns the live nodes that may take a voter of a new structure, each once and the best first.
@@ -137,7 +110,7 @@ func (v *View) expectedVoters(opt api.Options, outlook roster.Outlook) []gossip.
 func (v *View) DeferrableVoters(opt api.Options) []id.Node {
 	outlook := v.RosterService.Outlook()
 	expected := v.expectedVoters(opt, outlook)
-	if len(outlook.Voters) == 0 { // the catalog is on nodes of an earlier release, which do not tell
+	if len(outlook.Voters) == 0 { // no replica of the catalog has answered
 		expected = v.expectedVoters(opt.WithDefaults(), outlook)
 	} else if len(outlook.Voters) < FirstVoters { // a promotion has given the other site up
 		expected = slices.DeleteFunc(expected, v.isDownInStandby(opt))
@@ -214,9 +187,6 @@ func (v *View) ExplainPlacement(err error, opt api.Options) error {
 	if names := DataCenters(v.LiveVoters()); !slices.ContainsFunc(names, opt.Placement().Allows) {
 		return fmt.Errorf("%w: no voting node is where the options allow; the data centers are %q", err, names)
 	}
-	if old := v.tooOldForList(opt, nil); len(old) > 0 {
-		return fmt.Errorf("%w: %w: upgrade or remove nodes %v, which would drop the list of data centers", err, api.ErrUpgradeRequired, old)
-	}
 	known, voters := v.expectedVoters(opt, v.RosterService.Outlook()), opt.WithDefaults().Voters
 	if voters < FirstVoters || len(known) < FirstVoters {
 		return err
@@ -231,7 +201,8 @@ func (v *View) ExplainPlacement(err error, opt api.Options) error {
 }
 
 // Respell replaces each data center in a change by the cluster's spelling of it, if that is
-// unambiguous, because the first release compares names exactly. Other names stay: their nodes may join later.
+// unambiguous, because the log compares the preferred one with the pins exactly, and callers compare it with their own.
+// Other names stay: their nodes may join later.
 func (v *View) Respell(change api.OptionsChange) api.OptionsChange {
 	var names []string
 	for _, o := range v.Gossip().Nodes() {
@@ -269,7 +240,7 @@ const (
 )
 
 // newcomers returns those of the known nodes that may be short-lived. A node's age is that of its
-// ID, which survives restarts and which nodes of every release have.
+// ID, which survives restarts.
 func (v *View) newcomers(known []gossip.Node) map[id.Node]bool {
 	arrivals := make([]placement.Arrival, 0, len(known))
 	for _, o := range known {

@@ -27,7 +27,7 @@ type usageRequest struct {
 
 // usage is what one node knows of the nodes in a usageRequest.
 type usage struct {
-	// Checked is false in the answer of an earlier release, which ignores the request.
+	// Checked is always set. Release 0.13 does not trust an answer without it.
 	Checked bool `json:"checked"`
 	// Free are those that are down, and in none of its groups.
 	Free []id.Node `json:"free,omitempty"`
@@ -50,9 +50,8 @@ func (s *Service) review(ctx context.Context, peers []id.Node) {
 			down = append(down, node)
 		}
 	}
-	free, confirmed := s.findFree(ctx, down, peers)
-	s.unopposed.Store(&free)
-	if len(free) == 0 || !confirmed {
+	free := s.findFree(ctx, down, peers)
+	if len(free) == 0 {
 		return
 	}
 	err := s.Roster.change(func(all records) {
@@ -69,41 +68,38 @@ func (s *Service) review(ctx context.Context, peers []id.Node) {
 	}
 }
 
-// findFree returns those of the nodes that neither this node nor a peer has in a group. It reports whether that is
-// confirmed: every peer has checked its groups, and they include the catalog's leader and a majority of its voters.
+// findFree returns those of the nodes that neither this node nor a peer has in a group. It returns none unless
+// every peer has answered, and they include the catalog's leader and a majority of its voters.
 // Without that quorum a whole site may be lost, and its groups have replaced nobody.
-func (s *Service) findFree(ctx context.Context, nodes, peers []id.Node) (free []id.Node, confirmed bool) {
+func (s *Service) findFree(ctx context.Context, nodes, peers []id.Node) []id.Node {
 	own := s.usageOf(nodes)
 	if len(own.Free) == 0 {
-		return nil, false
+		return nil
 	}
 	request, err := json.Marshal(usageRequest{Nodes: own.Free})
 	if err != nil {
-		return nil, false
+		return nil
 	}
 	ask := func(ctx context.Context, peer id.Node) (u usage) {
 		data, err := s.Transport.Call(ctx, peer, rpc.MethodRoster, request)
-		if err != nil || json.Unmarshal(data, &u) != nil { // an earlier release answers with something else
-			return usage{err: err}
+		if err == nil {
+			err = json.Unmarshal(data, &u)
 		}
+		u.err = err
 		return u
 	}
-	free, allChecked := own.Free, true
-	hasQuorum := s.hasMajority(own.CatalogVoters, peers)
+	free, hasQuorum := own.Free, s.hasMajority(own.CatalogVoters, peers)
 	for _, u := range rpc.Ask(ctx, rpc.Bounds{Timeout: callTimeout, Parallel: askedAtOnce}, peers, ask) {
-		if u.Checked {
-			free = slices.DeleteFunc(free, func(node id.Node) bool { return !slices.Contains(u.Free, node) })
-		}
+		free = slices.DeleteFunc(free, func(node id.Node) bool { return !slices.Contains(u.Free, node) })
 		if u.err != nil || len(free) == 0 {
-			return nil, false
+			return nil
 		}
-		allChecked = allChecked && u.Checked
 		hasQuorum = hasQuorum || s.hasMajority(u.CatalogVoters, peers)
 	}
-	if allChecked && !hasQuorum {
-		return nil, false
+	if !hasQuorum {
+		return nil
 	}
-	return free, allChecked
+	return free
 }
 
 // hasMajority reports whether this node and the peers are a majority of the voters.

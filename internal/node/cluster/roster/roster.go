@@ -27,7 +27,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
 )
 
-// longAgo is Peer.Down for an outage whose beginning an earlier release has not recorded.
+// longAgo is Peer.Down for an outage whose beginning a stored roster of an earlier release lacks.
 const longAgo = 1
 
 // records is one version of the roster. It is not changed once a Roster has it.

@@ -40,8 +40,6 @@ type Service struct {
 
 	copied   atomic.Pointer[report] // from a holder of the catalog, the latest
 	caughtUp atomic.Bool            // this process has copied a peer's list
-	// unopposed has the nodes that the last review has found in no group, even if earlier releases could not confirm it.
-	unopposed atomic.Pointer[[]id.Node]
 
 	updating iolock.Mutex
 	met      map[id.Node]bool // see evidence; guarded by updating
@@ -138,12 +136,10 @@ func (s *Service) noteMoved(all records) {
 	}
 }
 
-// isNeeded implements evidence.isNeeded. Beside earlier releases a review proves little, so a node without the catalog
+// isNeeded implements evidence.isNeeded. A node without the catalog does not see its members, so it
 // also defers to a node that has it. Without a quorum of the catalog, a site may be lost, and its groups have replaced nobody.
 func (s *Service) isNeeded(node id.Node) bool {
-	p, unopposed := s.Roster.records()[node], s.unopposed.Load()
-	isFree := p.Unused || p.Replaced || (unopposed != nil && slices.Contains(*unopposed, node))
-	if !isFree {
+	if p := s.Roster.records()[node]; !p.Unused && !p.Replaced {
 		return true
 	}
 	g, held := s.Host.Group(catalog.ID)
@@ -239,9 +235,10 @@ func (s *Service) copyFrom(ctx context.Context, nodes []id.Node) error {
 
 func (s *Service) ask(ctx context.Context, node id.Node) (a report) {
 	data, err := s.Transport.Call(ctx, node, rpc.MethodRoster, nil)
-	if err != nil || json.Unmarshal(data, &a) != nil { // an earlier release answers with something else
-		return report{err: err}
+	if err == nil {
+		err = json.Unmarshal(data, &a)
 	}
+	a.err = err
 	return a
 }
 

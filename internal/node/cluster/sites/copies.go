@@ -113,18 +113,13 @@ func (s *Service) awaitAll(ctx context.Context, records []catalog.Record) (isCon
 	isConfirmed = true
 	for i, err := range rpc.Ask(ctx, rpc.Bounds{Parallel: parallelCopies}, records, s.awaitRecorded) {
 		switch {
-		case isUnconfirmable(err):
+		case errors.Is(err, raftgroup.ErrNoStandby):
 			isConfirmed = false
 		case err != nil:
 			return false, fmt.Errorf("this data center has no copy of %s: %w", describe(records[i].Structure), err)
 		}
 	}
 	return isConfirmed, nil
-}
-
-// isUnconfirmable reports whether a leader sees no standby for its group, or runs a release that cannot tell.
-func isUnconfirmable(err error) bool {
-	return errors.Is(err, raftgroup.ErrNoStandby) || errors.Is(err, api.ErrUpgradeRequired)
 }
 
 // isDrainedHere reports whether no live node of this site takes new replicas.
@@ -148,7 +143,7 @@ func (s *Service) awaitRecorded(ctx context.Context, r catalog.Record) error {
 		switch {
 		case err == nil, errors.Is(err, api.ErrDeleted):
 			return nil
-		case isUnconfirmable(err), ctx.Err() != nil:
+		case errors.Is(err, raftgroup.ErrNoStandby), ctx.Err() != nil:
 			return err
 		case r.Structure == catalog.ID:
 			r.Incarnation = s.newest(catalog.ID).Incarnation

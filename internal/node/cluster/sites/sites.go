@@ -33,8 +33,6 @@ const (
 	callTimeout = 2 * time.Second
 	// pollInterval is the pause between two surveys while a caller waits for voters and leaders to move.
 	pollInterval = 250 * time.Millisecond
-	// primaryLevel is the feature level from which leaders follow the primary data center.
-	primaryLevel = 2
 )
 
 // Service is one node's part. It is safe for concurrent use.
@@ -178,8 +176,8 @@ func (s *Service) exchange(ctx context.Context, peer id.Node, survey bool) messa
 	if err == nil {
 		data, err = s.Transport.Call(ctx, peer, rpc.MethodSites, data)
 	}
-	if err == nil && json.Unmarshal(data, &a) != nil {
-		err = api.ErrUpgradeRequired
+	if err == nil {
+		err = json.Unmarshal(data, &a)
 	}
 	if a.err = err; err == nil {
 		s.learn(a.statement)
@@ -290,22 +288,13 @@ func (s *Service) Announce(ctx context.Context, name string) error {
 	return nil
 }
 
-// checkPrimary refuses a name without live voting nodes, and a cluster whose older leaders would undo the moves.
+// checkPrimary refuses a name without live voting nodes.
 func (s *Service) checkPrimary(name string) error {
 	if name == "" {
 		return nil
 	}
 	if names := peers.DataCenters(s.Peers.LiveVoters()); len(peers.Spellings(name, names)) == 0 {
 		return fmt.Errorf("%w: no live voting node is in data center %q, or all are drained; the data centers are %q", api.ErrInvalidOptions, name, names)
-	}
-	old := &api.UpgradeError{Structure: catalog.ID}
-	for _, peer := range s.Peers.Live() {
-		if level, _ := s.Peers.FeatureLevel(peer.ID); level < primaryLevel {
-			old.Nodes = append(old.Nodes, peer.ID.String())
-		}
-	}
-	if len(old.Nodes) > 0 {
-		return old
 	}
 	return nil
 }

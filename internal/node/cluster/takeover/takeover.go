@@ -81,7 +81,7 @@ func (g Gate) find(ctx context.Context) (groups []id.Group, _ error) {
 	for _, r := range records {
 		voters := votersOf(c.groups[r.Structure])
 		keep, lacking := c.split(voters)
-		if len(keep)+lacking == 0 { // release 0.1 sends no report
+		if len(keep)+lacking == 0 { // no replica has reported
 			keep, lacking = c.split(membersOf(r))
 			// A record can be some seconds old. If a member holds no replica, the voter may have moved to a lost node.
 			if holders := g.Peers.Holders(r.Structure); slices.ContainsFunc(keep, func(n id.Node) bool { return !slices.Contains(holders, n) }) {

@@ -20,7 +20,7 @@ const (
 	// LastGated is the highest level that has an automatic raise. Only a program's own use raises a structure above it,
 	// so an upgrade from a release of this level has nothing to finalize. Raise it with the next automatic feature.
 	LastGated = 3
-	// lastUnrecorded is the level of the last release without a record. That release raises structures to it at once.
+	// lastUnrecorded is the level of the last release without a record. Its directories may have structures of that level.
 	lastUnrecorded = 3
 	// Week is how long an upgrade stays open after the last node was upgraded.
 	Week = 7 * 24 * time.Hour
@@ -94,11 +94,11 @@ func publish(r datadir.Upgrade, st stage) string {
 	return string(append(binary.BigEndian.AppendUint32(b, r.Since), abilities))
 }
 
-// statementOf returns what a node has published. For a release that publishes nothing, the final level is its own.
+// statementOf returns what a node has published.
 func statementOf(o gossip.Node) (_ statement, published bool) {
 	b := []byte(o.Upgrade)
 	if len(b) < statementBytes { // a later release may append fields
-		return statement{final: min(max(o.Version, 1)-1, lastUnrecorded)}, false
+		return statement{}, false
 	}
 	return statement{
 		final: uint32(b[0]), cause: Cause(b[1]), stage: stage(b[2]), hold: binary.BigEndian.Uint32(b[3:]), since: binary.BigEndian.Uint32(b[7:]),

@@ -39,11 +39,9 @@ func TestJoinerAdoptsTheFinalLevel(t *testing.T) {
 		peer gossip.Node
 		want datadir.Upgrade
 	}{
-		"level 1":            {gossip.Node{Version: 2}, joiner},
-		"level 2":            {gossip.Node{Version: 3}, joiner},
-		"unrecorded level 3": {gossip.Node{Version: 4}, datadir.Upgrade{Level: 4, Final: 3}},
-		"open upgrade":       {gossip.Node{Version: 4, Upgrade: publish(joiner, blocked)}, joiner},
-		"appended fields":    {gossip.Node{Version: 5, Upgrade: publish(peer, due) + "later"}, peer},
+		"no statement":    {gossip.Node{Version: 3}, joiner},
+		"open upgrade":    {gossip.Node{Version: 4, Upgrade: publish(joiner, blocked)}, joiner},
+		"appended fields": {gossip.Node{Version: 5, Upgrade: publish(peer, due) + "later"}, peer},
 	} {
 		if got := merge(joiner, []gossip.Node{c.peer}); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
