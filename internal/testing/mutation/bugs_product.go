@@ -35,7 +35,7 @@ var productBugs = []bug{
 	{
 		name:  "early campaign: wait for a silent voter",
 		why:   "a failover waits for the turn of a voter that is cut off",
-		edits: []edit{{replica + "/earlycampaign.go", ` || h.Silence.Suspects(node)`, ``}},
+		edits: []edit{{"raftgroup/internal/liveness/trackers.go", `t.IsDisconnected(node) || t.IsUnresponsive(node)`, `t.IsDisconnected(node) || t.Refusals.Refuses(node)`}},
 		units: []string{replica}, test: "TestNobodyWaitsForTheTurnOfASilentVoter",
 	},
 	{

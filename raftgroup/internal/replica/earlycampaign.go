@@ -89,11 +89,8 @@ func (c *earlyCampaign) monitorLeader(g *Replica) {
 // proves nothing: this node may be the one that is cut off.
 func (c *earlyCampaign) noteOutage(g *Replica, successor id.Replica) {
 	h, node := g.host, g.state.Members[c.leader]
-	if successor == c.leader || !h.Silence.Suspects(node) || !h.Silence.IsDistant(node) {
+	if successor == c.leader || !h.IsLinkSuspected(node, g.now) {
 		return
-	}
-	if h.IsStopping(node, g.now) || h.Refusals.Refuses(node) {
-		return // its process has ended, and its link works
 	}
 	h.Outages.Note(node, g.now)
 	for _, voter := range g.state.Conf.GetVoters() {
@@ -117,7 +114,7 @@ func (g *Replica) monitorNearLeader() {
 // suspectLeader gives up a leader whose node is silent or, once in a term, refuses connections,
 // unless this replica has a vote under way.
 func (c *earlyCampaign) suspectLeader(g *Replica) {
-	if !g.mayStep() || c.leader == 0 || c.leader == g.self || !g.host.Refusals.Any() && !g.host.Silence.Any() {
+	if !g.mayStep() || c.leader == 0 || c.leader == g.self || !g.host.AnyUnresponsive() {
 		return
 	}
 	node, known := g.nodeOf(c.leader)
@@ -160,7 +157,7 @@ func (c *earlyCampaign) suspectLeader(g *Replica) {
 			continue
 		}
 		g.tellReplica(id.Replica(v), encodeQuiet(grouppb.Quiet_WAKE, 0, 0)) // a quiesced voter would miss its turn
-		if !g.host.seemsDown(voter) {
+		if !g.host.SeemsDown(voter) {                                       // if it runs after all, two pre-votes may cross: see winsTie
 			rank++
 		}
 	}
@@ -176,12 +173,6 @@ func (c *earlyCampaign) suspectLeader(g *Replica) {
 		g.onMessage(m, id.Node{})
 	}
 	c.campaignEarly(g)
-}
-
-// seemsDown reports whether a node is lost or suspected, so that nobody should wait for its turn to campaign.
-// If it runs after all, two pre-votes may cross: see winsTie.
-func (h *Runtime) seemsDown(node id.Node) bool {
-	return !isLive(node, h.LiveNodes()) || h.Disconnections.Has(node) || h.Refusals.Refuses(node) || h.Silence.Suspects(node)
 }
 
 // alertVoters has an active learner whose leader is silent tell the voters that the group is in use. They may have

@@ -85,9 +85,15 @@ func (e *earlyExpiry) lostSessions(g *Replica) (lost []*grouplog.Session) {
 		return nil
 	}
 	e.judgedIn = g.ledTerm
+	isQuorum := func(wasHeard func(id.Node) bool) bool {
+		return majority.Among(g.state.Conf.GetVoters(), func(voter uint64) bool {
+			return id.Replica(voter) == g.self || wasHeard(g.state.Members[id.Replica(voter)])
+		})
+	}
 	for _, node := range e.watch.Owners {
 		incarnation, restarted := g.host.Restarts.Recent(node, g.now)
-		isDown := g.host.Refusals.RefusedSince(node, g.now.Add(-freshRefusal)) || isSilentBesideQuorum(g, node)
+		// Without confirmation, the expiries of a leader that is cut off would commit when its links return.
+		isDown := g.host.IsConfirmedDown(node, g.now.Add(-freshRefusal), isQuorum)
 		for _, s := range g.state.Sessions.OfNode(node) {
 			isReplaced := restarted && s.Incarnation < incarnation
 			if s.ExpiresEarly() && (isDown || isReplaced) {
@@ -96,15 +102,6 @@ func (e *earlyExpiry) lostSessions(g *Replica) (lost []*grouplog.Session) {
 		}
 	}
 	return lost
-}
-
-// isSilentBesideQuorum reports whether a node has been silent while a quorum was heard. A leader that is cut off
-// suspects every node, and its expiries would commit when its links return.
-func isSilentBesideQuorum(g *Replica, node id.Node) bool {
-	silence := g.host.Silence
-	return silence.Suspects(node) && majority.Among(g.state.Conf.GetVoters(), func(voter uint64) bool {
-		return id.Replica(voter) == g.self || silence.Witnesses(g.state.Members[id.Replica(voter)], node)
-	})
 }
 
 // ownerSuspected has a leader check the sessions that expire early.
@@ -120,7 +117,7 @@ func (ownerSuspected) handle(g *Replica) {
 func (h *Runtime) monitorOwners() {
 	for _, node := range h.owners.Monitored() {
 		h.Silence.FollowAny(node)
-		if h.Silence.Suspects(node) || h.Refusals.Refuses(node) {
+		if h.IsUnresponsive(node) {
 			h.CheckOwner(node)
 		}
 	}

@@ -61,8 +61,7 @@ func (takeSkipped) serve(g *Replica, reply func(uint64, error)) {
 	}
 	hasHolder := slices.ContainsFunc(hostenv.NodesOf(g.state.Members), func(node id.Node) bool {
 		n, live := g.host.LiveNode(node)
-		gone := g.host.Refusals.Refuses(node) || g.host.Silence.Suspects(node)
-		return live && !gone && n.DataCenter == g.snaps.ProducerSite()
+		return live && !g.host.IsUnresponsive(node) && n.DataCenter == g.snaps.ProducerSite()
 	})
 	if !hasHolder || g.host.Files.WriteTime(g.state.Announced.Ref.Size) > skippedWait {
 		reply(0, nil)

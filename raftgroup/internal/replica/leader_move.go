@@ -65,9 +65,7 @@ func (HandOver) serve(g *Replica, reply func(bool, error)) {
 		reply(g.mayStep() && g.role == raft.StateCandidate, nil)
 		return
 	}
-	isAway := func(node id.Node) bool {
-		return g.host.IsStopping(node, g.now) || g.host.Refusals.Refuses(node) || g.host.Silence.Suspects(node)
-	}
+	isAway := func(node id.Node) bool { return g.host.IsAway(node, g.now) }
 	if to := g.rn.BasicStatus().LeadTransferee; to != raft.None && !isAway(g.state.Members[id.Replica(to)]) {
 		reply(true, nil)
 		return

@@ -61,7 +61,6 @@ func (setupProgress) handle(g *Replica) {
 // tell the new replica an old commit index: see firstCatchUp.
 func (h *Runtime) reachableVoters(st *grouplog.State) []uint64 {
 	return slices.DeleteFunc(slices.Clone(st.Conf.GetVoters()), func(r uint64) bool {
-		node := st.Members[id.Replica(r)]
-		return h.Disconnections.Has(node) || !isLive(node, h.LiveNodes())
+		return h.IsDisconnected(st.Members[id.Replica(r)])
 	})
 }

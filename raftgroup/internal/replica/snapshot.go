@@ -120,7 +120,7 @@ func (g *Replica) reviewMade() {
 		member, _ := g.state.ReplicaOn(s.Node)
 		r.Subscribers = append(r.Subscribers, snapkeeper.Subscriber{
 			Session: s,
-			Silent:  g.host.Silence.Suspects(s.Node) || g.host.Refusals.Refuses(s.Node) || g.leader.rebalancer.IsUnwell(member),
+			Silent:  g.host.IsUnresponsive(s.Node) || g.leader.rebalancer.IsUnwell(member),
 		})
 	}
 	g.carryOut(g.snaps.Review(g.snapshotFacts(), r))
