@@ -159,8 +159,7 @@ func (a *api) DeleteDataStructure(ctx context.Context, s *ID) error {
 // For a planned switch-over, name the other data center while both run. The call returns when leaders and
 // voters have moved. If ctx ends after the name was stored, the error says so, and the moves continue.
 //
-// A name without a live voting node is ErrInvalidOptions. All live nodes must have feature level 2
-// (ErrUpgradeRequired), and the catalog its quorum (ErrCatalogUnavailable).
+// A name without a live voting node is ErrInvalidOptions. The catalog must have its quorum (ErrCatalogUnavailable).
 func SetPrimaryDataCenter(ctx context.Context, cc CopyCat, name string) error {
 	n, err := node.Of(cc)
 	if err != nil {
@@ -190,8 +189,8 @@ func PrimaryDataCenter(ctx context.Context, cc CopyCat) (string, error) {
 // It takes about one round trip between the sites. While the standby is unreachable, it waits until ctx ends.
 // Structures lag separately, so call it between two writes if the second must not survive without the first.
 //
-// It returns ErrNoStandby at once if the cluster has no standby site or the structure cannot have a copy there,
-// and ErrUpgradeRequired if a leader runs an older release. It returns ErrRebuilt if a promotion or recovery has
+// It returns ErrNoStandby at once if the cluster has no standby site or the structure cannot have a copy there.
+// It returns ErrRebuilt if a promotion or recovery has
 // ended the incarnation that this node last opened, until the program opens the structure again. With [KeepOpen],
 // that is when Get returns the new handle, or when ctx derives from the context of the new call of open.
 func AwaitStandby(ctx context.Context, cc CopyCat, id *ID) error {

@@ -51,9 +51,7 @@ func WithAllocation(opts ...AllocationOption) SubscribeOption {
 
 // SubscribeWith is CopyCat.Subscribe with a context and options. ctx bounds the call, not the subscription.
 //
-// Log time, timers and sessions need support from every member of the structure's group. SubscribeWith
-// waits until that is established, or returns an *UpgradeError. Subscribe does not wait: its subscription
-// ends with that error instead.
+// Log time, timers and sessions need a feature level. SubscribeWith waits until the structure has it, and Subscribe does not.
 func SubscribeWith(ctx context.Context, cc CopyCat, id *ID, machine StateMachine, opts ...SubscribeOption) (*Subscription, error) {
 	if machine == nil {
 		return nil, fmt.Errorf("structure %s: %w", id, ErrNoProvider)

@@ -60,8 +60,8 @@ type campaign struct {
 // A candidate in the structure's preferred data center wins before the others. After a resignation, a candidate
 // that has not resigned in the last minute comes first, wherever it runs.
 //
-// The first call raises the structure to feature level 5, permanently. If a node with a replica is too old for
-// that, the error is a *copycat.UpgradeError. Without [AsCandidate] it is copycat.ErrConfig. Any other error
+// The first call raises the structure to feature level 5, permanently.
+// Without [AsCandidate] the error is copycat.ErrConfig. Any other error
 // wraps that of ctx, or the reason why the subscription has ended.
 func (g *Group) Lead(ctx context.Context) (*Leader, error) {
 	if g.campaign == nil {

@@ -9,8 +9,7 @@ import (
 // FeatureLevel is the highest feature level that this build supports. See Config.FeatureLevel.
 const FeatureLevel = uint32(grouplog.MaxLevel)
 
-// AwaitLevel waits until the group has the feature level that the subscription needs. If a member is too
-// old, the subscription ends with an *UpgradeError.
+// AwaitLevel waits until the group has the feature level that the subscription needs.
 func (s *Subscription) AwaitLevel(ctx context.Context) error {
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
