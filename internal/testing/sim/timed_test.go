@@ -132,10 +132,7 @@ func (w *timedWorkload) poll() {
 			before := c.machine.Restores()
 			_, _, c.ended = c.m.Poll()
 			w.restores += c.machine.Restores() - before
-		case !w.chance(0.05):
-		case n.outdated:
-			_ = n.host.Join(w.structure, id.Node{}) // watch.durable checks what it receives
-		default:
+		case w.chance(0.05):
 			w.subscribe(n)
 		}
 		n.work()

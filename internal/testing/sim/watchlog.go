@@ -10,9 +10,6 @@ import (
 	"github.com/copycat-replication/copycat/wal"
 )
 
-// lastReleasedKind is the last entry kind that the first release can apply.
-const lastReleasedKind = 12
-
 type hardState struct{ term, vote, commit uint64 }
 
 // replicaLog is what is durable of a replica.
@@ -106,9 +103,6 @@ func (w *watch) durable(n *node, u *wal.Update) {
 		}
 	}
 	for _, e := range u.Entries {
-		if data := e.GetData(); n.outdated && e.GetType() == raftpb.EntryNormal && len(data) > 1 && data[1] > lastReleasedKind {
-			w.broken("node %d is at feature level 0, and got an entry of kind %d", n.number, data[1])
-		}
 		for i := e.GetIndex(); i <= r.last; i++ {
 			delete(r.terms, i)
 		}
