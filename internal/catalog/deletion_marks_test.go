@@ -101,7 +101,7 @@ func TestCreateBeforeTheMark(t *testing.T) {
 		w.found(3)
 		old := w.born(rig.Structure(80), api.Options{})
 		r := w.reader(0, old.Structure)
-		if _, err := w.on(1).Host.EndGroup(t.Context(), old.Structure, old.Incarnation.Birth); err != nil {
+		if _, err := w.on(1).EndGroup(t.Context(), old.Structure, old.Incarnation.Birth); err != nil {
 			t.Fatal(err)
 		}
 		w.over(r)
