@@ -6,6 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/fault"
 )
 
 // ErrCodec means that a Codec could not encode or decode a value. It wraps the codec's error.
@@ -13,7 +16,7 @@ var ErrCodec = errors.New("codec failed")
 
 // ErrCopyIncomplete means that the copy of a TypedMachine has dropped a value or skipped a change that this version of the
 // program does not know, so that its answer could be wrong. The text names the field or the change. See TypedMachine.DiscardUnknown.
-var ErrCopyIncomplete = errors.New("the copy is incomplete")
+var ErrCopyIncomplete = fault.ErrCopyIncomplete
 
 // TypedMachine describes a state machine with state S, changes C and results R. Only Apply is required.
 // A snapshot encodes the whole state while changes wait, so implement StateMachine for a large one.
@@ -76,7 +79,7 @@ func (t *Typed[S, C, R]) Propose(ctx context.Context, change C) (result R, err e
 	if err != nil {
 		return result, err
 	}
-	if err := t.machine.checkComplete(); err != nil {
+	if err := t.machine.CheckComplete(); err != nil {
 		return result, &ProposalError{Structure: t.id, Proposal: data, Err: fmt.Errorf("%w: %w", ErrNeverCommitted, err)}
 	}
 	applied, err := t.Subscription.Propose(ctx, data)
@@ -122,9 +125,46 @@ func (t *Typed[S, C, R]) View(ctx context.Context, level ReadLevel, read func(st
 	}
 	t.machine.mu.RLock()
 	defer t.machine.mu.RUnlock()
-	if err := t.machine.checkComplete(); err != nil && level != LocalRead { // a change may have followed the barrier
+	if err := t.machine.CheckComplete(); err != nil && level != LocalRead { // a change may have followed the barrier
 		return fmt.Errorf("structure %s: %w", t.id, err)
 	}
 	read(t.machine.state)
 	return nil
+}
+
+type completenessChecker interface{ CheckComplete() error }
+
+// completeReads fails the reads of a TypedMachine's subscription, except local ones, if they end on an incomplete copy.
+type completeReads struct {
+	engineSubscription
+	machine completenessChecker
+	id      ID
+}
+
+func (r completeReads) after(waitErr error) error {
+	if err := r.machine.CheckComplete(); err != nil && waitErr == nil {
+		return fmt.Errorf("structure %s: %w", r.id, err)
+	}
+	return waitErr
+}
+
+func (r completeReads) ReadBarrier(ctx context.Context) error {
+	return r.after(r.engineSubscription.ReadBarrier(ctx))
+}
+
+func (r completeReads) ReadFresh(ctx context.Context, bound time.Duration) error {
+	return r.after(r.engineSubscription.ReadFresh(ctx, bound))
+}
+
+func (r completeReads) ReadAtLeast(ctx context.Context, p Position) error {
+	err := r.engineSubscription.ReadAtLeast(ctx, p)
+	if p == (Position{}) { // LocalRead
+		return err
+	}
+	return r.after(err)
+}
+
+func (r completeReads) ReadTime(ctx context.Context) (time.Time, error) {
+	now, err := r.engineSubscription.ReadTime(ctx)
+	return now, r.after(err)
 }

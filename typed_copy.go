@@ -26,7 +26,7 @@ type typedCopy[S, C, R any] struct {
 	json *roundtrip.StateCodec[S] // replaces a StateCodec that is JSONCodec
 	// The shapes are nil unless the codec is JSON.
 	stateShape, changeShape *roundtrip.Shape
-	losses
+	roundtrip.Losses
 }
 
 var _ ability.Dropper = (*typedCopy[int, int, int])(nil)
@@ -89,11 +89,11 @@ func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 		}
 		change, err := m.decode(data)
 		if !m.spec.DiscardUnknown {
-			m.noteChange(c.First, data, m.changeShape, err)
+			m.NoteChange(c.First, data, m.changeShape, err)
 		}
 		r := typedResult[R]{err: err}
 		if err == nil {
-			r.value, r.err = m.spec.Apply(&m.state, change, c), m.checkComplete()
+			r.value, r.err = m.spec.Apply(&m.state, change, c), m.CheckComplete()
 		}
 		results[i] = r
 		c.First++
@@ -102,8 +102,8 @@ func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 }
 
 func (m *typedCopy[S, C, R]) Capture() (func(io.Writer) error, error) {
-	if m.dropped != nil { // the engine asks only if a wrapper has hidden Dropped
-		return nil, fmt.Errorf("%w: %w", ErrCopyIncomplete, m.dropped)
+	if dropped := m.Dropped(); dropped != nil { // the engine asks only if a wrapper has hidden Dropped
+		return nil, fmt.Errorf("%w: %w", ErrCopyIncomplete, dropped)
 	}
 	data, err := m.encodeState()
 	if err != nil {
@@ -164,7 +164,8 @@ func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
 		state, initial, err = m.decodeState(encoded)
 	}
 	isForeignBase := !isTyped && !isSnapshot
-	fromStub := err == nil && isForeignBase && m.json != nil && roundtrip.IsBlank(state) // such as {} or null
+	isForeignJSON := isForeignBase && m.json != nil
+	fromStub := err == nil && isForeignJSON && roundtrip.IsBlank(state) // such as {} or null
 	if len(data) == 0 || fromStub {
 		if state, initial = m.spec.Initial(), true; !roundtrip.IsBlank(state) {
 			err = errNoInitialState
@@ -177,7 +178,7 @@ func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
 	defer m.mu.Unlock()
 	m.state, m.initial = state, initial
 	if !m.spec.DiscardUnknown {
-		m.noteState(encoded, m.stateShape)
+		m.NoteState(encoded, m.stateShape)
 	}
 	return nil
 }

@@ -40,8 +40,8 @@ func TestTypedLossesOfAChangeAndAState(t *testing.T) {
 			m := newTypedCopy(spec)
 			expect := func(after string, dropped, wrong bool) {
 				_, err := m.Capture()
-				if (m.Dropped() != nil) != dropped || (err != nil) != dropped || (m.checkComplete() != nil) != wrong {
-					t.Errorf("after %s of %s (discard: %t): %v, %v, %v", after, c.data, discard, m.Dropped(), err, m.checkComplete())
+				if (m.Dropped() != nil) != dropped || (err != nil) != dropped || (m.CheckComplete() != nil) != wrong {
+					t.Errorf("after %s of %s (discard: %t): %v, %v, %v", after, c.data, discard, m.Dropped(), err, m.CheckComplete())
 				}
 			}
 			restore := func(state string) {

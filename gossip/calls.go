@@ -58,7 +58,8 @@ func (g *Gossip) heard(message []byte) {
 	}
 	h, err := decodeHello(body)
 	last := g.objection.Load()
-	if err == nil && !h.cluster.IsZero() && h.objects(expect, last.listed && g.holds(last)) {
+	isMember := err == nil && !h.cluster.IsZero()
+	if isMember && h.objects(expect, last.listed && g.holds(last)) {
 		g.objection.Store(&objection{h.call, h.node, h.cluster, time.Now()})
 	}
 }

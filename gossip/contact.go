@@ -232,7 +232,8 @@ func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPor
 		return id.Cluster{}, nil
 	}
 	found, address, err := g.scoutSeed(ctx, peer, address, g.caller(peer))
-	isOtherNode := err == nil && (found.at != from.address || found.cluster != g.cluster() && !found.cluster.IsZero())
+	inOtherCluster := found.cluster != g.cluster() && !found.cluster.IsZero()
+	isOtherNode := err == nil && (found.at != from.address || inOtherCluster)
 	if isOtherNode || isKeyMismatch(err) || errors.Is(err, errNotGossip) {
 		g.routes.forgetLastAddress(from.address)
 	}

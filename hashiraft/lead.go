@@ -95,8 +95,9 @@ func (g *Group) Leader() *Leader {
 // so a handler never forwards to its own server. It never waits.
 func (g *Group) LeaderWithID() (raft.ServerAddress, raft.ServerID) {
 	t := g.machine.terms.get()
-	namesSelf := g.campaign != nil && t.leader.id == g.campaign.id // perhaps in a term from before a restart
-	if namesSelf && g.Leader() == nil || g.Err() != nil || g.quorum.isLost(g.sub) {
+	namesSelf := g.campaign != nil && t.leader.id == g.campaign.id
+	isFormerTerm := namesSelf && g.Leader() == nil // as from before a restart
+	if isFormerTerm || g.Err() != nil || g.quorum.isLost(g.sub) {
 		return "", ""
 	}
 	return t.leader.address, t.leader.id

@@ -49,6 +49,9 @@ type also struct {
 func (e also) Unwrap() error        { return e.error }
 func (e also) Is(target error) bool { return target == e.sentinel }
 
+// ErrCopyIncomplete is copycat.ErrCopyIncomplete.
+var ErrCopyIncomplete = errors.New("the copy is incomplete")
+
 // IncompleteRemedy says what to do about a copy that has dropped data that its program does not know.
 const IncompleteRemedy = "finish the deploy, or roll back to a version that knows the data; " +
 	"to remove a field on purpose, set TypedMachine.DiscardUnknown: see docs/guide/changing-your-program.md"

@@ -84,7 +84,8 @@ func (s situation) objectionsThere() (reasons []string) {
 func (s situation) objectionsHere() (reasons []string) {
 	lacking := slices.DeleteFunc(slices.Clone(s.plan), func(v verdict) bool { return v.action != nodestatus.ActionNoCopy })
 	rebuilds := slices.ContainsFunc(s.plan, func(v verdict) bool { return v.action == nodestatus.ActionRebuild && !v.hasQuorum() })
-	if len(s.silent) > 0 && !s.Force && (rebuilds || len(lacking) > 0) {
+	needsBestCopy := rebuilds || len(lacking) > 0
+	if len(s.silent) > 0 && !s.Force && needsBestCopy {
 		reasons = append(reasons, fmt.Sprintf("a better copy may be on a node of this data center that does not take part: %s. "+
 			"Start or upgrade it, or stop it and use -force", strings.Join(s.silent, ", ")))
 	}

@@ -61,7 +61,8 @@ func (s *Service) reach(ctx context.Context, node id.Node) error {
 				err = fresh
 			}
 		}
-		if isAnswer(err) || errors.Is(err, transport.ErrRefused) || rpc.IsRejection(err) || !sleep(ctx, probePause) {
+		isConclusive := isAnswer(err) || errors.Is(err, transport.ErrRefused) || rpc.IsRejection(err)
+		if isConclusive || !sleep(ctx, probePause) {
 			return err
 		}
 	}

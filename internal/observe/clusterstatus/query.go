@@ -110,7 +110,8 @@ func (s Structure) hasOneVoter() bool { return !s.Inferred && countVoters(s.Memb
 // hasProblem reports whether the page marks the structure's row.
 func (s Structure) hasProblem(severalVote bool) bool {
 	memberDown := slices.ContainsFunc(s.Members, func(m Member) bool { return m.Down })
-	return s.Whole().State != Available || severalVote && s.hasOneVoter() || memberDown || s.StandbyMissing
+	lacksCopies := severalVote && s.hasOneVoter() || s.StandbyMissing
+	return s.Whole().State != Available || lacksCopies || memberDown
 }
 
 func (q Query) admits(s Structure, severalVote bool) bool {

@@ -102,7 +102,11 @@ const maxPointers = 1000
 // compare returns the first difference between a value and its decoded copy.
 func (c *comparison) compare(a, b reflect.Value) *difference {
 	t := describe(a.Type())
-	if c.rule == encodedOnly && encodesItself(a) || c.rule != encodedOnly && t.trusted {
+	isTrusted := t.trusted
+	if c.rule == encodedOnly {
+		isTrusted = encodesItself(a)
+	}
+	if isTrusted {
 		return nil
 	}
 	if c.rule == sameState && !c.memory.claim(a) {

@@ -43,7 +43,8 @@ func isSync(t reflect.Type) bool { return t.PkgPath() == "sync" && t != reflect.
 // message cannot tell, because a struct that embeds it has them too. gogo/protobuf tags such fields `json:"-"`.
 func isProtobufInternal(message reflect.Type, f reflect.StructField) bool {
 	isGenerated := strings.HasPrefix(message.Field(0).Type.PkgPath(), "google.golang.org/protobuf/internal/")
-	return isGenerated && (f.Name == "state" || f.Name == "sizeCache" || f.Name == "unknownFields")
+	isBookkeeping := f.Name == "state" || f.Name == "sizeCache" || f.Name == "unknownFields"
+	return isGenerated && isBookkeeping
 }
 
 func unmarshals(t reflect.Type) bool {
