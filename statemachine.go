@@ -79,8 +79,6 @@ type Subscription struct {
 // engineSubscription is a *raftgroup.Subscription. With a field of that type, every package that names CopyCat
 // would compile the engine's generic types again.
 type engineSubscription interface {
-	ending.Holder
-
 	Send(context.Context, []byte) error
 	ProposeAndWait(context.Context, []byte) (result any, err error)
 	DiskFull() error
@@ -101,6 +99,7 @@ type engineSubscription interface {
 	AvailableFeatureLevel() uint32
 
 	Errors() <-chan error
+	EndSignal() *ending.Signal
 	Done() <-chan struct{}
 	Err() error
 	Unsubscribe(context.Context) error

@@ -6,7 +6,6 @@ import (
 	"io"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/internal/fault/quorum"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/structure/channels"
@@ -168,7 +167,7 @@ func (s *Subscription) Read(ctx context.Context, level ReadLevel) (err error) {
 	if err != nil || s.frozen == nil {
 		return err
 	}
-	if e := ending.Of(s.sub); e != nil && keeper.IsReplacement(e.Cause) {
+	if e := s.sub.EndSignal().Load(); e != nil && keeper.IsReplacement(e.Cause) {
 		s.frozen.Note(e, time.Now())
 	}
 	return nil

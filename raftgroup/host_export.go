@@ -12,7 +12,6 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
-	"github.com/copycat-replication/copycat/internal/sys/exportsize"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/export"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -46,6 +45,15 @@ type Export struct {
 // nearest first, and those in avoid last. hints are further nodes that may hold a replica. The error matches
 // ErrNotLeader if no quorum was reached.
 func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Node) (*Export, error) {
+	return h.export(ctx, group, hints, avoid, false)
+}
+
+// ExportSmallest is Export for a stream that is kept, so that a smaller one is worth a snapshot's transfer across the WAN.
+func (h *Host) ExportSmallest(ctx context.Context, group id.Group, hints, avoid []id.Node) (*Export, error) {
+	return h.export(ctx, group, hints, avoid, true)
+}
+
+func (h *Host) export(ctx context.Context, group id.Group, hints, avoid []id.Node, smallest bool) (*Export, error) {
 	nodes := append([]id.Node{h.env.Node}, h.env.Sources(group.Structure, id.Node{}, hints)...)
 	for _, node := range avoid {
 		if i := slices.Index(nodes, node); i >= 0 {
@@ -55,7 +63,7 @@ func (h *Host) Export(ctx context.Context, group id.Group, hints, avoid []id.Nod
 	var errs, unavailable []error
 	for _, node := range nodes {
 		began := h.env.Clock.Now()
-		x, err := h.exportFrom(ctx, node, group)
+		x, err := h.exportFrom(ctx, node, group, smallest)
 		if err == nil {
 			return x, nil
 		}
@@ -84,9 +92,9 @@ type unreachedError struct{ error }
 // Unwrap returns ErrNotLeader.
 func (unreachedError) Unwrap() error { return api.ErrNotLeader }
 
-func (h *Host) exportFrom(ctx context.Context, node id.Node, group id.Group) (*Export, error) {
+func (h *Host) exportFrom(ctx context.Context, node id.Node, group id.Group, smallest bool) (*Export, error) {
 	req := &grouppb.ReplicaRequest{Structure: group.Structure[:], Birth: group.Incarnation.Birth, Recovery: group.Incarnation.Recovery}
-	req.Smallest = exportsize.IsMinimized(ctx)
+	req.Smallest = smallest
 	in, err := h.env.Network.Fetch(ctx, node, grouplog.Marshal(req, []byte(exportPrefix)...))
 	if err != nil {
 		return nil, unreachedError{err}

@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"context"
 
+	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/subscription"
 )
@@ -123,3 +124,12 @@ func (s *Subscription) DiskFull() error { return s.named(s.inner().Proposals().D
 // Abandon ends the subscription as a shutdown does, without waiting for its consumer. Commits that are not
 // in the channel yet are not delivered. It returns at once.
 func (s *Subscription) Abandon() { s.inner().Shut() }
+
+// EndSignal tells that the subscription has begun to end, which may be long before Done closes.
+func (s *Subscription) EndSignal() *ending.Signal { return s.inner().EndSignal() }
+
+// Receipt says how much the consumer of a commit channel has received.
+type Receipt = subscription.Receipt
+
+// Receipt describes the commit channel at this moment.
+func (s *Subscription) Receipt() Receipt { return s.inner().Receipt() }

@@ -1,8 +1,6 @@
 // Package ending tells the rest of the node that a subscription has begun to end. The engine raises the signal
 // before any call on the subscription returns the cause, and does not wait until the subscriber has received
 // its last changes. Subscription.Done closes only after that.
-//
-// The functions take the value that embeds a Signal, so that embedding it exports no method.
 package ending
 
 import (
@@ -29,14 +27,8 @@ type Signal struct {
 	watcher func(Ending)
 }
 
-// Holder is a value that embeds a Signal.
-type Holder interface{ signal() *Signal }
-
-func (s *Signal) signal() *Signal { return s }
-
 // Raise records an ending and calls the watcher, unless there has been an ending before.
-func Raise(subscription Holder, e Ending) {
-	s := subscription.signal()
+func (s *Signal) Raise(e Ending) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.first.CompareAndSwap(nil, &e) && s.watcher != nil {
@@ -44,13 +36,12 @@ func Raise(subscription Holder, e Ending) {
 	}
 }
 
-// Of returns the subscription's ending, or nil while it runs. It costs one atomic load.
-func Of(subscription Holder) *Ending { return subscription.signal().first.Load() }
+// Load returns the subscription's ending, or nil while it runs. It costs one atomic load.
+func (s *Signal) Load() *Ending { return s.first.Load() }
 
 // Watch sets the subscription's one watcher, and calls it at once if the ending is known already. The watcher may
 // run in a replica's step, so it must neither block nor use the subscription.
-func Watch(subscription Holder, watcher func(Ending)) {
-	s := subscription.signal()
+func (s *Signal) Watch(watcher func(Ending)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.watcher = watcher

@@ -16,7 +16,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/structure/backupfile"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
-	"github.com/copycat-replication/copycat/internal/sys/exportsize"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -234,7 +233,7 @@ func (b *copier) write(r catalog.Record, x *raftgroup.Export) (*shardset.Group, 
 // stream starts over with another replica if the stream breaks.
 func (b *copier) stream(ctx context.Context, r catalog.Record) (*shardset.Group, error) {
 	for broken := []id.Node(nil); ; {
-		x, err := b.node.Groups.Export(exportsize.Minimize(ctx), r, broken)
+		x, err := b.node.Groups.WithSmallestExports().Export(ctx, r, broken)
 		if errors.Is(err, fault.ErrNoQuorum) && !errors.Is(err, api.ErrNotLeader) { // the time may have gone to a skipped snapshot
 			x, err = b.node.Groups.Export(ctx, r, broken)
 		}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
-	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -198,7 +197,7 @@ func (h *Handle) CheckComplete() error {
 		return nil
 	}
 	cause := api.ErrClosed
-	if e := ending.Of(h.sub); e != nil {
+	if e := h.sub.EndSignal().Load(); e != nil {
 		cause = e.Cause
 	}
 	return h.named(fmt.Errorf("%w: %w", errIncomplete, cause))

@@ -5,9 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/internal/structure/channels"
-	"github.com/copycat-replication/copycat/internal/sys/receipt"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -26,11 +24,11 @@ const (
 // awaitReceived waits until the consumer of a channel subscription has received everything that was committed before
 // the subscription began. It also returns when the consumer does not read, and when the subscription or ctx ends.
 func awaitReceived(ctx context.Context, sub *raftgroup.Subscription) {
-	var goal receipt.State
-	first, readAt := receipt.Of(sub), time.Now()
+	var goal raftgroup.Receipt
+	first, readAt := sub.Receipt(), time.Now()
 	last := first
-	for pause := firstPoll; ending.Of(sub) == nil; pause = min(2*pause, lastPoll) {
-		now := receipt.Of(sub)
+	for pause := firstPoll; sub.EndSignal().Load() == nil; pause = min(2*pause, lastPoll) {
+		now := sub.Receipt()
 		if !goal.Current {
 			goal = now
 		}
@@ -65,7 +63,7 @@ func awaitConfirmed(ctx context.Context, sub *raftgroup.Subscription, local *cha
 		awaitAbsence(ctx, local)
 		cancel()
 	})
-	for sub.ReadBarrier(ctx) != nil && ending.Of(sub) == nil { // under RequireQuorum it fails at once
+	for sub.ReadBarrier(ctx) != nil && sub.EndSignal().Load() == nil { // under RequireQuorum it fails at once
 		select {
 		case <-time.After(absentReader):
 		case <-ctx.Done():

@@ -66,7 +66,7 @@ func (o *Opening) MustExist() bool {
 func (o *Opening) Record(structure id.Structure, sub *raftgroup.Subscription, machine api.StateMachine) {
 	m := &member{structure: structure, sub: sub, machine: machine}
 	if o != nil && o.add(m) {
-		ending.Watch(sub, func(e ending.Ending) { o.noteEnding(m, m.explain(e.Cause)) })
+		sub.EndSignal().Watch(func(e ending.Ending) { o.noteEnding(m, m.explain(e.Cause)) })
 	}
 }
 
@@ -145,7 +145,7 @@ func (o *Opening) catchUp() error {
 			continue
 		}
 		err := m.sub.ReadBarrier(o.ctx)
-		if ended := o.ctx.Err() != nil || ending.Of(m.sub) != nil; err != nil && !ended {
+		if ended := o.ctx.Err() != nil || m.sub.EndSignal().Load() != nil; err != nil && !ended {
 			cancel()
 			return err
 		}
@@ -156,7 +156,7 @@ func (o *Opening) catchUp() error {
 // replacedStructure returns a structure whose replacement has ended the opening.
 func (o *Opening) replacedStructure() id.Structure {
 	for _, m := range o.members {
-		if e := ending.Of(m.sub); e != nil && IsReplacement(m.explain(e.Cause)) {
+		if e := m.sub.EndSignal().Load(); e != nil && IsReplacement(m.explain(e.Cause)) {
 			return m.structure
 		}
 	}
@@ -168,7 +168,7 @@ func (o *Opening) replacedStructure() id.Structure {
 func (o *Opening) awaitStopped(ctx context.Context) {
 	for _, m := range o.members {
 		machine, readyMade := m.machine.(ReadyMade)
-		if e := ending.Of(m.sub); readyMade && e != nil && IsReplacement(e.Cause) {
+		if e := m.sub.EndSignal().Load(); readyMade && e != nil && IsReplacement(e.Cause) {
 			select {
 			case <-machine.Done():
 			case <-ctx.Done():

@@ -38,6 +38,13 @@ type Cluster struct {
 	Catalog *catalog.Service
 
 	patience time.Duration
+	smallest bool
+}
+
+// WithSmallestExports makes Export use raftgroup.Host.ExportSmallest.
+func (c Cluster) WithSmallestExports() Cluster {
+	c.smallest = true
+	return c
 }
 
 // WithPatience bounds the wait for each group's quorum. The error is then fault.ErrNoQuorum.
@@ -78,9 +85,13 @@ func (c cancelingCloser) Close() error {
 }
 
 func (c Cluster) retryExport(ctx context.Context, r catalog.Record, avoid []id.Node, giveUp func(error) bool) (*raftgroup.Export, error) {
+	export := c.Host.Export
+	if c.smallest {
+		export = c.Host.ExportSmallest
+	}
 	var last error
 	for pause := exportPause; ctx.Err() == nil; pause = min(2*pause, maxExportPause) {
-		x, err := c.Host.Export(ctx, r.Group(), r.Nodes(), avoid)
+		x, err := export(ctx, r.Group(), r.Nodes(), avoid)
 		if err == nil {
 			return x, nil
 		}

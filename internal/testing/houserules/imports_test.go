@@ -67,7 +67,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/takesnapshot":  {"../hostenv", "../wire", "internal/fault", "internal/grouppb", "raftgroup/api"},
 	"raftgroup/internal/wire":          {"../grouplog", "internal/grouppb", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/replica":       {"internal/crypt/...", "internal/fault", "internal/grouppb", "raftgroup/api", "raftgroup/internal/...", "snapshot", "wal"},
-	"raftgroup":                        {"internal/grouppb", "internal/placement", "raftgroup/...", "snapshot", "wal"},
+	"raftgroup":                        {"internal/fault/ending", "internal/grouppb", "internal/placement", "raftgroup/...", "snapshot", "wal"},
 	"internal/catalog":                 {"internal/catalog/catalogpb", "internal/grouppb", "internal/placement", "raftgroup", "raftgroup/api"},
 
 	// The parts of a node. None imports package node, which wires them.

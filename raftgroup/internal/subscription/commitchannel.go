@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/sys/receipt"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -136,13 +135,26 @@ func (c *commitChannel) startSlowTimer() *time.Timer {
 	return c.slowTimer
 }
 
-// receipt describes the commit channel, for any goroutine. Delivery reaches the entry that opened the session only after
+// Receipt describes a commit channel at one moment. A nil counts like a commit.
+type Receipt struct {
+	// Current says that Sent covers everything that was committed before the subscription began.
+	Current bool
+	// Sent commits were put into the channel, and at least Received of them were taken out.
+	Sent, Received int64
+	// SnapshotDue says that the consumer has yet to call the SnapshotConsumer.
+	SnapshotDue bool
+	// SnapshotBytes is the size of what that last returned.
+	SnapshotBytes int64
+}
+
+// Receipt describes the commit channel, for any goroutine. Delivery reaches the entry that opened the session only after
 // it has sent all earlier commits. The order of the reads keeps Sent from being too low, and Received from being too high.
-func (dl *delivery) receipt() receipt.State {
+func (s *Subscription) Receipt() Receipt {
+	dl := &s.delivery
 	session := dl.session.Load()
 	current := session != 0 && dl.deliveredIndex.Load() >= session
 	sent := int64(dl.commits.count.Load())
-	return receipt.State{
+	return Receipt{
 		Current: current, Sent: sent, Received: max(sent-int64(len(dl.commits.ch)), 0),
 		SnapshotDue: dl.outstanding() != nil, SnapshotBytes: dl.servedBytes.Load(),
 	}

@@ -31,8 +31,11 @@ func (s *stopSignal) raise(cause error) {
 func (l *link) announceEnd(cause error, reached api.Position) {
 	e := ending.Ending{Cause: cause, At: l.env.Clock.Now(), Group: position.PartsOf(reached).Group}
 	e.Group.Structure = l.cfg.Structure
-	ending.Raise(l, e)
+	l.endSignal.Raise(e)
 }
+
+// EndSignal tells that the subscription has begun to end.
+func (s *Subscription) EndSignal() *ending.Signal { return &s.endSignal }
 
 // AnnounceEnd must precede the settling of proposals with a cause that ends the subscription.
 func (p Port) AnnounceEnd(cause error) { p.s.announceEnd(cause, p.s.Reads().Position()) }

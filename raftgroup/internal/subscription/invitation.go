@@ -136,5 +136,5 @@ func (p Port) Progress() uint64 {
 	if m := p.s.machine; m != nil {
 		return p.Delivered() + m.progress.applied.Load()
 	}
-	return uint64(p.s.delivery.receipt().Received)
+	return uint64(p.s.Receipt().Received)
 }

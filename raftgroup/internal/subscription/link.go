@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/fault/ending"
-	"github.com/copycat-replication/copycat/internal/sys/receipt"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/readdelay"
@@ -16,11 +15,6 @@ import (
 // link is what the parts of a subscription share: its host, its replica, its error channel and how far it
 // is from its end. It knows none of the parts.
 type link struct {
-	//lint:ignore U1000 package ending uses its promoted method
-	endingSignal
-	//lint:ignore U1000 package receipt uses its promoted method
-	receiptProbe
-
 	env    *hostenv.Env
 	owner  Owner
 	cfg    api.SubscriptionConfig
@@ -29,6 +23,7 @@ type link struct {
 	errs      *errorQueue
 	obstacles obstacles
 	evidence  stateEvidence
+	endSignal ending.Signal
 
 	group   atomic.Pointer[Source]         // nil until a replica is here; written under Proposals.mu
 	gate    atomic.Pointer[readdelay.Gate] // of its replica, or its last; nil without a read delay
@@ -43,16 +38,6 @@ type link struct {
 	drainAt        atomic.Uint64         // deliver up to here and close; stored +1, 0: not draining
 	commitsClosed  chan struct{}         // closed: the commit channel is closed, so that everybody can know of the end
 }
-
-// endingSignal is embedded without exporting a field.
-//
-//lint:ignore U1000 see link
-type endingSignal = ending.Signal
-
-// receiptProbe is embedded without exporting a field.
-//
-//lint:ignore U1000 see link
-type receiptProbe = receipt.Probe
 
 // source returns the replica that the subscription is attached to, or nil.
 func (l *link) source() Source {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/ability"
-	"github.com/copycat-replication/copycat/internal/sys/receipt"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
@@ -23,9 +22,6 @@ func withDefaults(c api.SubscriptionConfig) api.SubscriptionConfig {
 }
 
 // Subscription is one user of a data structure on this node. It wires its parts, starts them and ends them.
-//
-// raftgroup.Subscription is defined as this type. An exported field, or an exported method of link, would
-// become public API.
 type Subscription struct {
 	link
 	proposals Proposals
@@ -71,7 +67,6 @@ func New(env *hostenv.Env, owner Owner, cfg api.SubscriptionConfig) (*Subscripti
 		s.proposals.proposeCh = make(chan []byte, proposeBuffer)
 		s.proposals.unsubscribing = make(chan struct{}, 1)
 		s.delivery.commits = commitChannel{link: l, channelBytes: newChannelBytes(make(chan []byte, commitBuffer))}
-		receipt.Provide(s, s.delivery.receipt)
 	}
 	return s, Port{s}
 }
