@@ -88,7 +88,7 @@
 // # Labels
 //
 // A record may have a [Label] with the structure's name, kind and parent. Labels travel in a field of
-// Barrier that older builds skip, so they need no feature level and permit a rollback. The copies of the
+// Barrier, so they need no feature level, and the snapshots of early releases lack them. The copies of the
 // catalog can therefore differ in their labels. They can also differ in Record.BeganEmpty, on which no
 // command depends, and in nothing else.
 //

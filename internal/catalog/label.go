@@ -17,8 +17,8 @@ const (
 	labelBatch = 100
 )
 
-// Label tells people what a structure is. It is a hint, on which no decision may depend: older builds
-// apply a command with labels as a plain barrier, and drop labels from their snapshots.
+// Label tells people what a structure is. It is a hint, on which no decision may depend: the stored
+// snapshots of early releases lack the labels that their logs had.
 type Label struct {
 	// Name is the name from which the structure's ID derives, or empty.
 	Name string
@@ -116,7 +116,7 @@ func (f *follower) labelsHere(req *catalogpb.LabelsRequest) (*catalogpb.LabelsRe
 	return m, nil
 }
 
-// labelCommand is encoded as a barrier with a field that older builds skip.
+// labelCommand is encoded as a barrier with a further field, as stored logs have it.
 type labelCommand []Labeled
 
 func (labelCommand) about() id.Structure { return id.Structure{} }

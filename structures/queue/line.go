@@ -18,7 +18,7 @@ func (s share) covers(o share) bool { return s.items >= o.items && s.bytes >= o.
 // share for each handle ahead of it, so the one nearest to the leader does not get everything.
 //
 // The line is only advice: no command's outcome depends on it, and neither snapshots nor digests contain it.
-// So it works beside older builds, and nothing is bound to a waiter that may have died. A handle that has
+// So it needs no feature level, and nothing is bound to a waiter that may have died. A handle that has
 // loaded a snapshot knows no line and goes out of turn, which makes the others announce themselves again.
 type line struct {
 	tickets []ticket

@@ -1,7 +1,7 @@
 // Package reservation keeps a structure's name taken between the deletion and the adoption of an undo.
 //
-// Before the deletion, the undo asks every live node to hold the name in memory. That is best effort: a node of an
-// earlier release, or one that misses the request or restarts, holds nothing. An atomic swap would need a feature level.
+// Before the deletion, the undo asks every live node to hold the name in memory. That is best effort: a node that
+// misses the request or restarts, holds nothing. An atomic swap would need a feature level.
 //
 // A reservation names the incarnation that is deleted, so it needs no release. It is void once the catalog
 // has a later incarnation, and a structure can be deleted and created again right after its undo.

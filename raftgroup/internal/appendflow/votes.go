@@ -8,7 +8,7 @@ import (
 
 // A new leader probes each follower at the end of its own log. A follower that lacks the last entries rejects that,
 // and the first commit waits a round trip longer. So a vote says where the voter's log ends, in RejectHint, which Raft
-// and older builds ignore in a vote. The leader withholds Raft's first probe, proposes its own pending changes, and
+// ignores in a vote. The leader withholds Raft's first probe, proposes its own pending changes, and
 // then has Raft make another probe, which carries all that the voter lacks.
 //
 // That only chooses the probe. It never counts as an acknowledgement, so a wrong number costs a round trip at most.

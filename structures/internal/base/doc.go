@@ -36,7 +36,7 @@ package base
 //
 //   - A backup copies shards in order, and the restored store drops duplicates. Pausing moves would need a lease, which
 //     older servers ignore. Starting over may never finish.
-//   - The shard map records the store's name outside its digest, because older servers drop the field.
+//   - The shard map records the store's name outside its digest, because maps stored at feature level 1 lack it.
 //   - A large change is kept for watchers outside the replicated history. Other trimming would change digests, and so
 //     end rollback.
 //   - The last event of a call keeps the call's Position. Programs that compare the two keep working.

@@ -20,7 +20,7 @@ const (
 
 // LargeApplier is a Machine that takes values over structures.MaxValueBytes.
 type LargeApplier[R any] interface {
-	// ApplyLarge is Apply for a command of format version 4. Apply must go on refusing a large value, as older builds do.
+	// ApplyLarge is Apply for a command of format version 4. Apply must go on refusing a large value, or stored logs would replay differently.
 	ApplyLarge(c copycat.Commit, command []byte) R
 }
 

@@ -13,7 +13,7 @@ import (
 // Cause says what is to blame for a failure or a notice, and so selects the remedy.
 type Cause string
 
-// The causes. An earlier release sends none, which stands for the store.
+// The causes. A notice without one stands for the store.
 const (
 	CauseStore     Cause = ""
 	CauseQuorum    Cause = "quorum"    // the catalog or a structure cannot be read

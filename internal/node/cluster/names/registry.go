@@ -2,7 +2,7 @@
 // labels of the structures that this process opens, and caches those of the replicas on this node.
 // [Resolve] and [ResolveNode] read what an operator has typed.
 //
-// An older build or a recovery can make the catalog lose a label. The registry then records it again.
+// A snapshot of an early release or a recovery can make the catalog lose a label. The registry then records it again.
 package names
 
 import (

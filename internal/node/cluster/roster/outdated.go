@@ -54,8 +54,8 @@ func (s *Service) answers(ctx context.Context, node id.Node) bool {
 	return node == s.Roster.self || rpc.Ping(ctx, s.Transport, node) == nil
 }
 
-// Outdate records a result of Displaced as outdated on the voting nodes of this site. A node that misses the call, or
-// runs an earlier release, still expects those nodes until they are written off.
+// Outdate records a result of Displaced as outdated on the voting nodes of this site. A node that misses the call
+// still expects those nodes until they are written off.
 func (s *Service) Outdate(ctx context.Context, stopped []datadir.Peer) error {
 	request, err := json.Marshal(usageRequest{Outdated: stopped})
 	if err != nil {
