@@ -118,8 +118,8 @@ func (t *timeline) seal(ctx context.Context, last stamp, through instant) error 
 	return err
 }
 
-// resealFirst seals the catalog's first timeline again, if an earlier release has continued it during a rollback.
-// Until then, the latest moment is ambiguous.
+// resealFirst seals the catalog's first timeline again, if release 0.5, which knows no seals, has continued it in
+// a stored archive. Until then, the latest moment is ambiguous.
 func (w *writer) resealFirst(ctx context.Context) error {
 	name := timelineName(w.node.Self().Cluster, w.listing.group.Incarnation)
 	if name == w.timeline.name {

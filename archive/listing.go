@@ -62,7 +62,7 @@ func (s *source) tail(ctx context.Context, service *archiving.Service, v archivi
 	}
 	slices.SortStableFunc(holders, func(a, b archiving.Holding) int { return cmp.Compare(rank(a), rank(b)) })
 	if len(holders) == 0 {
-		return raftgroup.LogRun{}, id.Node{}, errors.New("no replica answers the archiver: its nodes are down, or run an older release")
+		return raftgroup.LogRun{}, id.Node{}, errors.New("no replica answers the archiver: its nodes are down or unreachable")
 	}
 	var errs []error
 	req.Group = s.group

@@ -12,7 +12,7 @@ import (
 )
 
 // The terms of structures that no import has created. They record how the base was made in the header of
-// version 1, so that earlier builds number the logs in the same way.
+// version 1, and stored structures keep the numbers of their logs by them.
 const (
 	// legacyTerm is that of builds up to 1ee76937. Indexes start at 1 even after a preloaded FSM.
 	legacyTerm = 1

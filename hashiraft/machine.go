@@ -17,7 +17,7 @@ import (
 
 const (
 	magic = "\x89CCFSM\n"
-	// A snapshot has plainVersion until the first term begins, so that earlier releases can read it.
+	// A snapshot has plainVersion until the first term begins. Stored snapshots of release 0.11 and older all have it.
 	plainVersion = 1
 	termVersion  = 2
 	// maxBatch is hashicorp/raft's default MaxAppendEntries, which a BatchingFSM may rely on.

@@ -11,7 +11,7 @@ import (
 
 // The first claim after a term wins. So that the right candidate is first, each one delays its claim by a headStart for
 // every rank above its own. The best one never waits, and a lost candidate ceases to count when its session expires.
-// None of this is replicated state: candidates that disagree, or run an earlier release, only race.
+// None of this is replicated state: candidates that disagree only race.
 
 const (
 	// headStart covers a round trip between continents, in which the better candidate learns of the vacancy and claims.

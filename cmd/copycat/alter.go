@@ -85,7 +85,7 @@ func alterStructure(ctx context.Context, t *task) error {
 	if *near {
 		names, err := request(ctx, t, nodestatus.GetNearest, struct{}{})
 		if err != nil {
-			return explainOldNode(err)
+			return err
 		}
 		if len(names) == 0 {
 			return errors.New("the node knows no voting node; nothing was changed")
@@ -108,25 +108,14 @@ func alterStructure(ctx context.Context, t *task) error {
 	return emit(t, result, text)
 }
 
-// sendAlteration fails on a node that is too old for one of the options.
 func sendAlteration(ctx context.Context, t *task, a nodestatus.Alteration) error {
 	op := nodestatus.Alter
 	if a.VoterDataCenters != nil {
 		op = nodestatus.AlterVoterList
 	}
-	switch _, err := request(ctx, t, op, a); {
-	case errors.Is(err, nodestatus.ErrNoAnswer):
+	_, err := request(ctx, t, op, a)
+	if errors.Is(err, nodestatus.ErrNoAnswer) {
 		return fmt.Errorf("%w; %s", err, nodestatus.RepeatAlter)
-	case a.VoterDataCenters != nil:
-		return explainOldNode(err)
-	default:
-		return err
-	}
-}
-
-func explainOldNode(err error) error {
-	if errors.Is(err, errors.ErrUnsupported) {
-		return fmt.Errorf("-voters-in and -voters-near need nodes with feature level 4: upgrade the cluster; nothing was changed (%w)", err)
 	}
 	return err
 }

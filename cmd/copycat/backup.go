@@ -67,7 +67,7 @@ func backUp(ctx context.Context, t *task) error {
 		return err
 	}
 	if len(req.Structures) == 0 && !req.AllowIncomplete {
-		if _, err := nodestatus.RecordBackup.Call(ctx, t.dir, info.Began); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		if _, err := nodestatus.RecordBackup.Call(ctx, t.dir, info.Began); err != nil {
 			_, _ = fmt.Fprintln(t.flags.Output(), "warning: the backup is complete, but the node did not record its time:", err)
 		}
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
@@ -38,9 +37,6 @@ func backUpSuperseded(ctx context.Context, t *task, selection operator.ShelfSele
 
 func saveRunningShelf(ctx context.Context, t *task, selection operator.ShelfSelection, target backupTarget) (operator.ShelfPlan, error) {
 	plan, err := operator.PlanSuperseded.Call(ctx, t.dir, selection)
-	if errors.Is(err, errors.ErrUnsupported) {
-		err = fmt.Errorf("%w: stop it first", err)
-	}
 	if err != nil {
 		return plan, err
 	}

@@ -42,7 +42,7 @@ func (s *sizeValue) String() string { return strconv.Itoa(int(*s)) }
 // Get makes setting.ParseCommandLine refuse an ambiguous leading zero.
 func (s *sizeValue) Get() any { return int(*s) }
 
-// Set also reads Go's syntax for integers, such as 0x200000, as releases have.
+// Set also reads Go's syntax for integers, such as 0x200000, as release 0.13 does.
 func (s *sizeValue) Set(text string) error {
 	if n, err := strconv.ParseInt(text, 0, strconv.IntSize); err == nil {
 		*s = sizeValue(n)

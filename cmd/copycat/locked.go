@@ -119,9 +119,6 @@ func (t *task) openLock(ctx context.Context, key string) (*mirror.Node, error) {
 		if err = t.loadCopy(ctx, &creator, kind); err == nil {
 			return &creator, nil
 		}
-		if t.loadCopy(ctx, node, kind) == nil { // an older node ignores MayExist
-			return node, nil
-		}
 	}
 	if errors.Is(err, copycat.ErrKeyMissing) {
 		err = fmt.Errorf("this command cannot hold an encrypted lock: %w", err)

@@ -53,14 +53,10 @@ func awaitName(ctx context.Context, dir, text string, patience time.Duration) (n
 // resolveStructure reads a name or an ID with the help of the running node. Only a name is checked. patience is
 // that of awaitName, and zero for a command that must answer soon without a quorum.
 func resolveStructure(ctx context.Context, dir, text string, patience time.Duration) (names.Structure, error) {
-	parsed := names.Parse(text)
 	if _, err := id.ParseStructure(text); err == nil {
-		return parsed, nil
+		return names.Parse(text), nil
 	}
 	found, err := awaitName(ctx, dir, text, patience)
-	if errors.Is(err, errors.ErrUnsupported) { // an older node knows no names
-		return parsed, nil
-	}
 	if err != nil {
 		return names.Structure{}, err
 	}
@@ -106,14 +102,11 @@ func checkNames(ctx context.Context, dir string, structures []copycat.ID, typed 
 
 // resolveNode is resolveStructure for a node.
 func resolveNode(ctx context.Context, dir, text string) (id.Node, error) {
-	node, parseErr := id.ParseNode(strings.TrimSpace(text))
-	if parseErr == nil {
+	node, err := id.ParseNode(strings.TrimSpace(text))
+	if err == nil {
 		return node, nil
 	}
 	found, err := resolve(ctx, nodestatus.ResolveNode, dir, text)
-	if errors.Is(err, errors.ErrUnsupported) {
-		return node, errors.Join(parseErr, errors.New("the running node is too old to look up names"))
-	}
 	if err != nil {
 		return node, err
 	}

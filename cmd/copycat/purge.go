@@ -118,11 +118,7 @@ func purgeTarget(ctx context.Context, dir, which string, running bool) (string, 
 // listLeftovers asks the running node, or reads its directory. used adds the structure's active replica.
 func listLeftovers(ctx context.Context, t *task, which string, running, used bool) (operator.Kept, error) {
 	if running {
-		kept, err := request(ctx, t, operator.GetLeftovers, struct{}{})
-		if errors.Is(err, errors.ErrUnsupported) {
-			err = fmt.Errorf("%w: stop it first", err)
-		}
-		return kept, err
+		return request(ctx, t, operator.GetLeftovers, struct{}{})
 	}
 	if !used {
 		which = ""

@@ -14,9 +14,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 )
 
-// redundancyPatience bounds the wait for the voters of a replaced structure. It is the default of copycat wait.
-const redundancyPatience = 10 * time.Minute
-
 // replacement is one run of restore -replace.
 type replacement struct {
 	task   *task
@@ -68,7 +65,7 @@ func (r replacement) run(ctx context.Context) error {
 			return err
 		}
 	}
-	return r.reportVoters(ctx, name, info.Shortfall)
+	return r.reportVoters(name, info.Shortfall)
 }
 
 // wayBack says how to restore the state from before the replacement. Repeating the command does that only if it has
@@ -83,7 +80,7 @@ func (r replacement) wayBack(ctx context.Context, before time.Time, sourceCluste
 }
 
 // reportVoters fails unless the replaced structure has its voters, or the operator has accepted fewer.
-func (r replacement) reportVoters(ctx context.Context, name, shortfall string) error {
+func (r replacement) reportVoters(name, shortfall string) error {
 	t := r.task
 	if shortfall != "" {
 		warning := fmt.Sprintf("%s is replaced, but %s; do not repeat the command, and keep all nodes running until it has its voters", name, display.Printable(shortfall))
@@ -92,12 +89,6 @@ func (r replacement) reportVoters(ctx context.Context, name, shortfall string) e
 		}
 		_, err := fmt.Fprintln(t.out, "warning:", warning)
 		return err
-	}
-	// A node of an earlier release answers before the structure has its voters.
-	waiting, cancel := context.WithTimeout(ctx, redundancyPatience)
-	defer cancel()
-	if _, err := nodestatus.AwaitRedundant.Call(waiting, t.dir, r.target); err != nil {
-		return fmt.Errorf("%s is replaced, but does not have its voters yet; keep this node running until copycat wait returns: %w", name, err)
 	}
 	_, err := fmt.Fprintf(t.out, "%s is replaced, and has its voters\n", name)
 	return err

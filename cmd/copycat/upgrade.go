@@ -45,7 +45,8 @@ func upgrade(ctx context.Context, t *task) error {
 	var out display.Printer
 	printVersions(&out, c.Nodes)
 	out.Line("")
-	printUpgrade(&out, c.Upgrade)
+	out.Row("rollback", c.Upgrade.Rollback)
+	out.Row("upgrade", c.Upgrade.Next)
 	text := out.String()
 	return emit(t, upgradeReport{*c.Upgrade, c.Nodes}, text[:len(text)-1])
 }
@@ -54,13 +55,5 @@ func printVersions(out *display.Printer, nodes []clusterstatus.Node) {
 	out.Row("DATA CENTER", "NODE", "NAME", "LEVEL", "VERSION", "STATE")
 	for _, n := range nodes {
 		out.Row(display.Known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), display.Level(n.Level), cmp.Or(n.Version, "-"), n.State)
-	}
-}
-
-// printUpgrade prints nothing for a node of an earlier release.
-func printUpgrade(out *display.Printer, u *clusterstatus.Upgrade) {
-	if u != nil {
-		out.Row("rollback", u.Rollback)
-		out.Row("upgrade", u.Next)
 	}
 }

@@ -2,7 +2,6 @@ package control
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -46,10 +45,7 @@ func (m *maintenance) confirmQuorums(ctx context.Context, groups []*api.GroupSta
 	}
 	nodes := slices.SortedFunc(maps.Keys(goals), id.Node.Compare)
 	ready := rpc.AskAll(ctx, votesTimeout, nodes, func(ctx context.Context, on id.Node) []bool {
-		answer, err := m.votesOn(ctx, on, votesRequest{stopping, goals[on]})
-		if errors.Is(err, rpc.ErrNoService) {
-			return slices.Repeat([]bool{true}, len(goals[on])) // an older node can only show that it runs
-		}
+		answer, _ := m.votesOn(ctx, on, votesRequest{stopping, goals[on]}) // a node without an answer confirms nothing
 		return answer
 	})
 	votes := make(map[id.Group]int)

@@ -49,7 +49,7 @@ func (s *subscribers) find(ctx context.Context, req inquiry.Search) (inquiry.Fou
 
 func (s *subscribers) findAmong(ctx context.Context, nodes []id.Node, group id.Group) (best inquiry.Found) {
 	ask := func(ctx context.Context, on id.Node) inquiry.Found {
-		found, _ := s.findOn(ctx, on, group) // a node that is unknown, silent or too old has no subscriber
+		found, _ := s.findOn(ctx, on, group) // a node that is unknown or silent has no subscriber
 		return found
 	}
 	for _, found := range rpc.Ask(ctx, rpc.Bounds{Timeout: findTimeout}, nodes, ask) {

@@ -37,12 +37,12 @@ type Client struct {
 }
 
 // Find looks for a subscriber whose key the client has, and returns the structure's kind. That is empty if there
-// is none, or the node is too old.
+// is none.
 func (c *Client) Find(ctx context.Context) (kind string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	found, err := Find.Call(ctx, c.Dir, Search{c.At, c.found.Node})
-	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+	if err != nil {
 		return "", err
 	}
 	key, keyErr := crypt.DecodeKey(found.Key)

@@ -274,7 +274,7 @@ func (s *Subscription) Position() copycat.Position {
 	return s.replay.Position()
 }
 
-// MaxProposalBytes returns that setting of the node, or 0 if the node is too old to tell it.
+// MaxProposalBytes returns that setting of the node.
 func (s *Subscription) MaxProposalBytes() int { return s.at.MaxProposalBytes }
 
 // DiskFull is nil: a mirror stores nothing.

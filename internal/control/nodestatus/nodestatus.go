@@ -82,7 +82,7 @@ type Holding struct {
 	NodeID string `json:"node_id"`
 	Life   string `json:"life,omitempty"`  // of the replica that it uses, or that has stopped; empty: it has none
 	Error  string `json:"error,omitempty"` // it did not answer
-	Runs   bool   `json:"runs,omitempty"`  // despite Error; an earlier release does not say
+	Runs   bool   `json:"runs,omitempty"`  // despite Error
 }
 
 // Health says whether every structure with a replica on the node could do without a node.
@@ -118,7 +118,7 @@ type Node struct {
 	NonVoting  bool      `json:"non_voting,omitempty"`
 	Drained    bool      `json:"drained,omitempty"`
 	Since      time.Time `json:"since"` // when alive changed last
-	// Level is its feature level, or nil if the answer is from an earlier release.
+	// Level is its feature level, or nil if that is unknown.
 	Level *uint32 `json:"feature_level,omitempty"`
 	// Silent: it answers on neither port, although gossip has not declared it dead yet.
 	Silent bool `json:"silent,omitempty"`
@@ -203,7 +203,7 @@ type Removal struct {
 	Leaderless int      `json:"leaderless"`          // of those, how many know no leader
 	Unreached  []string `json:"unreached,omitempty"` // the nodes whose confirmation is missing, and why
 	// FewestVoters is the smallest number of voters that a group in which it votes will have without it.
-	// It is zero if there is no such group with a quorum, and from an earlier release.
+	// It is zero if there is no such group with a quorum.
 	FewestVoters int `json:"fewest_voters,omitempty"`
 	// SiteWaits says that a node waits for the other site after its restart, and will go on waiting after this removal.
 	SiteWaits bool `json:"site_waits,omitempty"`

@@ -52,8 +52,7 @@ var (
 	StoreSnapshot = Operation[SnapshotPart, id.Node]{Path: "/store-snapshot"}
 	// Alter changes a structure's options.
 	Alter = Operation[Alteration, struct{}]{Path: "/alter"}
-	// AlterVoterList is Alter for a request with VoterDataCenters. Release 0.10 would ignore that field and report
-	// success, but it refuses an unknown path.
+	// AlterVoterList is Alter for a request with VoterDataCenters. The command of release 0.13 uses this path.
 	AlterVoterList = Operation[Alteration, struct{}]{Path: "/alter/voter-list"}
 	// GetNearest returns copycat.NearestDataCenters of the node.
 	GetNearest = Operation[struct{}, []string]{Path: "/nearest"}
@@ -61,7 +60,7 @@ var (
 	Create = Operation[Creation, struct{}]{Path: "/create"}
 	// Drop deletes a structure. It refuses a shard whose store exists.
 	Drop = Operation[DropRequest, struct{}]{Path: "/drop"}
-	// AwaitRedundant returns when a structure could lose any one of its nodes.
+	// AwaitRedundant returns when a structure could lose any one of its nodes. The command of release 0.13 calls it after Replace.
 	AwaitRedundant = Operation[id.Structure, struct{}]{Path: "/await-redundant"}
 	// AwaitArchived waits briefly until the cluster's archive holds all writes so far, and reports whether it does.
 	AwaitArchived = Operation[struct{}, bool]{Path: "/archive/await"}
@@ -124,7 +123,7 @@ type Location struct {
 	Nodes   []id.Node  `json:"nodes"` // hints
 	Level   uint32     `json:"level"` // the feature level that is final, and that all live nodes support
 
-	MaxProposalBytes int `json:"max_proposal_bytes,omitzero"` // of the node that has answered; older ones omit it
+	MaxProposalBytes int `json:"max_proposal_bytes,omitzero"` // of the node that has answered
 }
 
 // TailWait is short enough for a client to notice a dead node.

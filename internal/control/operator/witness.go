@@ -30,7 +30,7 @@ type Witness struct {
 }
 
 // NewWitness contacts the node that runs on dir. It may wait 20 seconds for a catalog without a quorum.
-// catalogOnly says that no other group is to be recovered: a failed commit is then evidence enough.
+// catalogOnly says that no other group is to be recovered.
 func NewWitness(ctx context.Context, dir string, reports []Report, catalogOnly bool) (*Witness, error) {
 	st, err := nodestatus.Ask(ctx, dir)
 	switch {
@@ -43,25 +43,18 @@ func NewWitness(ctx context.Context, dir string, reports []Report, catalogOnly b
 	}
 	w := &Witness{dir: dir, reports: reports, catalogOnly: catalogOnly}
 	held, err := nodestatus.GetSurvey.Call(ctx, dir, catalog.ID)
-	old := errors.Is(err, errors.ErrUnsupported)
-	if err != nil && !old {
+	if err != nil {
 		return nil, err
 	}
 	w.surveyed = slices.DeleteFunc(st.Nodes, func(n nodestatus.Node) bool {
-		if old {
-			return !catalogOnly || !n.Alive
-		}
 		return !slices.ContainsFunc(held.Nodes, func(h nodestatus.Holding) bool { return h.NodeID == n.NodeID && h.Error == "" })
 	})
-	if old || slices.ContainsFunc(held.Nodes, func(h nodestatus.Holding) bool { return h.Life != "" || w.misses(h) }) {
+	if slices.ContainsFunc(held.Nodes, func(h nodestatus.Holding) bool { return h.Life != "" || w.misses(h) }) {
 		_, err := nodestatus.GetHoldings.Call(ctx, dir, id.Structure{15: 1}) // any ID takes a commit
 		if errors.Is(err, nodestatus.ErrNotRunning) {
 			return nil, err
 		}
 		w.HasCatalog = err == nil
-	}
-	if old && !catalogOnly && !w.HasCatalog && len(st.Structures) > 0 {
-		return nil, fmt.Errorf("the node on %s is too old to answer while the catalog has no quorum; recover with -structure catalog first, or stop all nodes, leave -ask out, and pass copies of their directories after %s", dir, reports[0].Dir)
 	}
 	return w, nil
 }
@@ -114,7 +107,7 @@ func (w *Witness) ask(ctx context.Context, s id.Structure) (Fact, error) {
 		request = nodestatus.GetSurvey
 	}
 	h, err := request.Call(ctx, w.dir, s)
-	if err != nil && !errors.Is(err, errors.ErrUnsupported) { // an old witness has no survey
+	if err != nil {
 		return Fact{}, err
 	}
 	r := h.Record

@@ -70,8 +70,8 @@ func (s *Service) follow(ctx context.Context, peer id.Node, told timeline.Histor
 	return nil
 }
 
-// holdsCatalogOf reports whether this node has joined a timeline under an earlier release, which has not recorded that.
-// It must not wait for a listing, because the catalog's quorum may need it.
+// holdsCatalogOf reports whether this node has joined a timeline that its node.json, written by release 0.5 or older,
+// does not record. It must not wait for a listing, because the catalog's quorum may need it.
 func (s *Service) holdsCatalogOf(number uint32) bool {
 	g, here := s.Host.Group(catalog.ID)
 	return here && s.Timelines.Current() == 0 && g.Key().Incarnation.Recovery >= number
@@ -160,7 +160,7 @@ func (s *Service) list(ctx context.Context, req *listRequest) (*listing, error) 
 	return l, nil
 }
 
-// question is the request of rpc.MethodIncarnations. An earlier release sends an empty one.
+// question is the request of rpc.MethodIncarnations.
 type question struct {
 	Timeline uint32
 	Starting bool         `json:",omitempty"` // asks for Held, Quorum and Informed
@@ -172,7 +172,7 @@ type question struct {
 type incarnations struct {
 	History    timeline.History
 	Listing    *listing   `json:",omitempty"`
-	Held       []id.Group // its replicas that a recovery, or the promotion of an earlier release, may have rebuilt
+	Held       []id.Group // its replicas that a recovery, or a promotion without a timeline, may have rebuilt
 	Quorum     bool       // it has started, and its catalog has a quorum
 	Informed   *bool      `json:",omitempty"` // see Service.hasEvidence; nil from release 0.13
 	TakingOver bool       // more groups are about to be rebuilt
@@ -187,7 +187,9 @@ func (s *Service) ask(ctx context.Context, peer id.Node, q question) (a incarnat
 	if err == nil {
 		data, err = s.Transport.Call(ctx, peer, rpc.MethodIncarnations, data)
 	}
-	_ = json.Unmarshal(data, &a) // an older release answers with something else, and has promoted nothing
+	if err == nil {
+		err = json.Unmarshal(data, &a)
+	}
 	a.err = err
 	s.Timelines.Hear(peer, a.History.Last())
 	return a
@@ -195,12 +197,9 @@ func (s *Service) ask(ctx context.Context, peer id.Node, q question) (a incarnat
 
 // ServeIncarnations answers a call of rpc.MethodIncarnations.
 func (s *Service) ServeIncarnations(ctx context.Context, from id.Node, request []byte) ([]byte, error) {
-	q := question{Starting: true}
-	if len(request) > 0 {
-		q = question{}
-		if err := json.Unmarshal(request, &q); err != nil {
-			return nil, err
-		}
+	var q question
+	if err := json.Unmarshal(request, &q); err != nil {
+		return nil, err
 	}
 	s.Timelines.Hear(from, q.Timeline)
 	s.noteCaller(from)

@@ -109,7 +109,7 @@ func (c census) gather(record catalog.Record, copies []operator.Running, rumors 
 	for _, held := range copies {
 		// A node that has missed the last promotion is judged first, as it would be on its return.
 		from := c.answers[held.Node].Timeline
-		isBehind := from.Known && from.History.Last() < latest && from.Joined != latest
+		isBehind := from.History.Last() < latest && from.Joined != latest
 		unrecordedHomebound := isHomebound(held.Options) && !record.Lives()
 		isJudged := canJudge && isBehind && !unrecordedHomebound
 		if isJudged && record.Abandons(held.Group.Incarnation, from.History.Last(), latest) {

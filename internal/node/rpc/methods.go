@@ -26,11 +26,11 @@ const (
 	// MethodPing has neither. Any call makes the transport measure the round-trip time.
 	MethodPing uint16 = 88
 	// MethodSyncTime has an empty request. Its answer is the typical duration of a sync in nanoseconds, as a
-	// uvarint, or empty if there has been none. Older builds refuse it.
+	// uvarint, or empty if there has been none.
 	MethodSyncTime uint16 = 89
-	// MethodDegraded has neither. It says that the caller's link to this node is degraded. Older builds refuse it.
+	// MethodDegraded has neither. It says that the caller's link to this node is degraded.
 	MethodDegraded uint16 = 91
-	// MethodReserve carries a request of package reservation as JSON, and has an empty answer. Older builds refuse it.
+	// MethodReserve carries a request of package reservation as JSON, and has an empty answer.
 	MethodReserve uint16 = 93
 	// MethodService carries a service name, preceded by its length as a uvarint, and the request.
 	MethodService uint16 = 95

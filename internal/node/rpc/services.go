@@ -12,7 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/transport"
 )
 
-// The answer of MethodService starts with one of these bytes. The first release answers with another.
+// The answer of MethodService starts with one of these bytes.
 const (
 	serviceAnswered byte = 1
 	serviceBusy     byte = 2

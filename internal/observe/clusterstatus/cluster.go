@@ -21,8 +21,8 @@ type Cluster struct {
 	Cause       *Cause       `json:"cause,omitempty"`
 	Totals      Totals       `json:"totals"`
 	Standby     *Standby     `json:"standby,omitempty"`
-	Keys        *Keys        `json:"keys"`              // nil from an older release
-	Upgrade     *Upgrade     `json:"upgrade,omitempty"` // nil from an older release
+	Keys        *Keys        `json:"keys"`
+	Upgrade     *Upgrade     `json:"upgrade,omitempty"`
 	DataCenters []DataCenter `json:"data_centers"`
 	Links       []Link       `json:"links"`
 	Nodes       []Node       `json:"nodes"`
@@ -71,10 +71,9 @@ type NodeState string
 
 // The values of NodeState.
 const (
-	Up           NodeState = "up"
-	OlderVersion NodeState = "older version"
-	Unreachable  NodeState = "unreachable"
-	Offline      NodeState = "offline" // down, but it has no vote
+	Up          NodeState = "up"
+	Unreachable NodeState = "unreachable"
+	Offline     NodeState = "offline" // down, but it has no vote
 )
 
 // Node is a member of the cluster. Of one that has long been gone, only the ID may be known.
@@ -101,7 +100,7 @@ type Node struct {
 // IsDown reports whether the node answers on neither port.
 func (n Node) IsDown() bool { return n.ReasonCode.Or(n.Reason) == reason.NodeDown }
 
-// Vitals are what an operator watches on each node. A node that is down or older reports none.
+// Vitals are what an operator watches on each node. A node that is down reports none.
 type Vitals struct {
 	FreeBytes         uint64    `json:"free_bytes,omitempty"` // on the disk of its data directory; at least 1 if it is known
 	CertificateExpiry time.Time `json:"certificate_expiry,omitzero"`

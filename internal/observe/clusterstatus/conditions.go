@@ -46,7 +46,7 @@ func (m *merger) conditions() []Condition {
 	for _, r := range m.reports {
 		all = append(all, r.Conditions...)
 	}
-	// Older nodes blame the firewall for a peer that has just stopped.
+	// A report may blame the firewall for a peer that has just stopped.
 	all = slices.DeleteFunc(all, func(c Condition) bool {
 		return c.Kind == condition.PeerUnreachable && m.nodes[c.Peer] != nil && m.nodes[c.Peer].IsDown()
 	})

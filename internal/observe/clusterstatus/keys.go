@@ -54,7 +54,7 @@ func (m *merger) addKeys(structures []Structure) {
 	keys, known := make(map[string][]uint32), make(map[string]bool)
 	for _, report := range m.reports {
 		for _, r := range report.Replicas {
-			if report.HasKeys && len(r.Members) > 0 && !r.Deleted {
+			if len(r.Members) > 0 && !r.Deleted {
 				s := r.Group.Structure.String()
 				keys[s], known[s] = append(keys[s], r.Keys...), true
 			}
@@ -100,7 +100,7 @@ func neededKeys(structures []Structure, nodes []Node) *Keys {
 	case silent >= 0 && len(uses)+unknown > 0:
 		k.Unknown = "node " + UniqueNames(nodes).Of(nodes[silent].ID) + " does not answer"
 	case unknown > 0:
-		k.Unknown = english.Plural(unknown, "structure has", "structures have") + " no running replica on a node whose release reports keys"
+		k.Unknown = english.Plural(unknown, "structure has", "structures have") + " no running replica"
 	}
 	return k
 }

@@ -49,14 +49,11 @@ func newMerger(s Survey) *merger {
 		n, key := p.Node, placement.DataCenterKey(p.Node.DataCenter)
 		spelling[key] = cmp.Or(spelling[key], n.DataCenter)
 		n.DataCenter = spelling[key]
-		switch {
-		case p.Err == nil:
+		if p.Err == nil {
 			n.Vitals = p.Report.Vitals
 			n.State, m.reports = Up, append(m.reports, p.Report)
 			n.Version = p.Report.Version
-		case errors.Is(p.Err, ErrOlderVersion):
-			n.State, n.Reason = OlderVersion, p.Err.Error()
-		default:
+		} else {
 			n.State, n.Reason, n.Millis = Unreachable, p.Err.Error(), 0
 			if errors.Is(p.Err, ErrDown) {
 				n.ReasonCode = reason.NodeDown

@@ -61,7 +61,6 @@ func TestDataCenterLoss(t *testing.T) {
 		"stopped voter":     {voters: spread, change: fail(ErrDown, 2), want: "warning degraded [a b]"},
 		"dead leader":       {voters: spread, change: fail(errSilent, 0), want: "critical no leader [b c]"},
 		"dead majority":     {voters: spread, change: fail(errSilent, 1, 2), want: "critical no quorum []"},
-		"older majority":    {voters: spread, change: fail(ErrOlderVersion, 0, 1), want: "healthy available []"},
 		"forgotten node":    {voters: spread, change: func(s *Survey) { s.Peers = s.Peers[:2] }, want: "warning degraded [a b]"},
 		"lost replica":      {voters: spread, change: func(s *Survey) { s.Peers[1].Report.Replicas = nil }, want: "warning degraded [a c]"},
 		"full disk":         {voters: spread, change: func(s *Survey) { s.Peers[1].Report.Replicas[0].Stalled = true }, want: "warning degraded [a c]"},
@@ -132,7 +131,7 @@ func TestTenThousandStructures(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := DecodeReport(data[:100]); err == nil || errors.Is(err, ErrOlderVersion) {
+		if _, err := DecodeReport(data[:100]); err == nil {
 			t.Errorf("truncated report: %v", err)
 		}
 		s.Peers[i].Report, s.Peers[i].Err = DecodeReport(data)

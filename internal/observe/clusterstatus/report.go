@@ -21,9 +21,6 @@ const (
 	maxReport = 64 << 20
 )
 
-// ErrOlderVersion says that a node answered, but its version has no reports.
-var ErrOlderVersion = errors.New("its version does not report its status")
-
 // ErrDown says that a node answers on neither of its ports.
 var ErrDown = errors.New("it is stopped or cut off")
 
@@ -37,8 +34,8 @@ type Report struct {
 	Cataloged    []id.Structure
 	CatalogIndex uint64
 	Labels       []Label
-	HasKeys      bool   // the node's release sets Replica.Keys
-	Version      string // see Node.Version; empty from an earlier release
+	HasKeys      bool   // always set, or release 0.13 would ignore Replica.Keys
+	Version      string // see Node.Version
 	Vitals       Vitals
 }
 
@@ -93,12 +90,11 @@ func (r *Report) Encode() ([]byte, error) {
 	return out.Bytes(), err
 }
 
-// DecodeReport reads a node's answer. The first release answers an unknown RPC with a catalog message,
-// for which the error is ErrOlderVersion.
+// DecodeReport reads a node's answer.
 func DecodeReport(answer []byte) (*Report, error) {
 	body, ok := bytes.CutPrefix(answer, []byte(reportMagic))
 	if !ok {
-		return nil, ErrOlderVersion
+		return nil, errors.New("unreadable status report")
 	}
 	r := new(Report)
 	if err := gob.NewDecoder(io.LimitReader(flate.NewReader(bytes.NewReader(body)), maxReport)).Decode(r); err != nil {

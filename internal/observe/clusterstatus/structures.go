@@ -91,7 +91,7 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 	}
 	for _, r := range reported {
 		if r.Group == view.Group {
-			s.Bytes = cmp.Or(s.Bytes, r.Bytes) // an older leader reports none
+			s.Bytes = cmp.Or(s.Bytes, r.Bytes) // the view may come from gossip
 		}
 		if r.Group == view.Group && r.HasLevel && (s.Level == nil || *s.Level < r.Level) {
 			s.Level = new(r.Level)
@@ -103,7 +103,7 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 		runs := slices.ContainsFunc(reported, func(r *Replica) bool {
 			return r.ID == member.Replica && !r.Stalled && (r.Prepared || r.Group == view.Group)
 		})
-		member.Down = member.Down || !runs && m.node(member.Node).State != OlderVersion
+		member.Down = member.Down || !runs
 		if member.Down {
 			member.Lag = 0 // a new leader does not know its position
 		} else if member.Leader {

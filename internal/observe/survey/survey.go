@@ -98,7 +98,7 @@ func (v *Surveyor) fetchReport(ctx context.Context, from gossip.Node) (*clusters
 	return clusterstatus.DecodeReport(answer)
 }
 
-// unreported describes the structures that only older or unreachable nodes run.
+// unreported describes the structures that only unreachable nodes run.
 func (v *Surveyor) unreported(peers []clusterstatus.Peer) (out []clusterstatus.Replica) {
 	reported := make(map[id.Structure]bool)
 	for _, p := range peers {
