@@ -48,7 +48,7 @@ jobs:
         uses: actions/cache@v5
         with:
           path: ~/.cache/copycat/releases
-          key: releases-${{ steps.go.outputs.version }}-${{ hashFiles('internal/testing/released/releases.txt', 'internal/testing/procrig/*.go', 'internal/testing/compat/specimen/*.go') }}
+          key: releases-${{ steps.go.outputs.version }}-${{ hashFiles('internal/testing/released/releases.txt') }}
           restore-keys: releases-${{ steps.go.outputs.version }}-
       - run: .ci/run
 

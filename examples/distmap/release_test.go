@@ -33,11 +33,11 @@ func buildRelease(t *testing.T, commit string) string {
 	return binary
 }
 
-// TestBesideAnOlderBuild runs this build beside the last one without a handle, and then each on the other's directory.
-func TestBesideAnOlderBuild(t *testing.T) {
+// TestBesideTheLastRelease runs this build beside that release, and then each on the other's directory.
+func TestBesideTheLastRelease(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	older := &process{name: "a", dir: t.TempDir(), build: buildRelease(t, released.Commit("0.7"))}
+	older := &process{name: "a", dir: t.TempDir(), build: buildRelease(t, released.Last().Commit)}
 	newer := &process{name: "b", dir: t.TempDir()}
 	both, acked := []*process{older, newer}, make(map[string]string)
 	for _, p := range both {

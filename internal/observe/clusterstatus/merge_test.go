@@ -184,7 +184,7 @@ func TestConditionsAreBounded(t *testing.T) {
 	}
 }
 
-func TestKeysBesideAReleaseThatReportsNone(t *testing.T) {
+func TestKeysOfAllReplicasAreNeeded(t *testing.T) {
 	s := survey("a1 b1 c1", "", "")
 	s.Catalog = id.Structure{9} // so the survey's structure is a user's
 	want := func(text string) {
@@ -193,11 +193,15 @@ func TestKeysBesideAReleaseThatReportsNone(t *testing.T) {
 			t.Errorf("got %q, want %q", got, text)
 		}
 	}
-	want("unknown, because 1 structure has no running replica")
-	s.Peers[1].Report.HasKeys, s.Peers[1].Report.Replicas[0].Keys = true, []uint32{2}
+	s.Peers[1].Report.Replicas[0].Keys = []uint32{2}
 	want("the cluster needs key 2")
-	s.Peers[2].Report.HasKeys, s.Peers[2].Report.Replicas[0].Keys = true, []uint32{1, 2}
+	s.Peers[2].Report.Replicas[0].Keys = []uint32{1, 2}
 	want("the cluster needs key 1")
+	for _, p := range s.Peers {
+		p.Report.Replicas[0].Members = nil
+	}
+	s.Peers[0].Report.Cataloged = []id.Structure{s.Peers[0].Report.Replicas[0].Group.Structure}
+	want("unknown, because 1 structure has no running replica")
 }
 
 func TestCatalogWithThreeVotersAsksForNoNodes(t *testing.T) {

@@ -20,5 +20,5 @@
 // it advertise an earlier feature level.
 //
 // The two other release checks need the git history: .ci/apidiff compares the exported API, and
-// the TestRelease tests of internal/testing/procrig run each release and this build in one cluster.
+// the TestRelease tests of internal/testing/procrig run the last release and this build in one cluster.
 package compat

@@ -82,27 +82,22 @@ func InGate[N ~int | ~int64 | ~uint64](gate, full N) N {
 	return full
 }
 
-// Releases returns the releases from first on that a test builds and runs. CI takes only the oldest of all releases
-// and the newest, so that its time does not grow with each release. Tests of stored data use all of them.
+// Releases returns the releases from first on that a benchmark builds and runs. CI takes only the last one.
 func Releases(first string) (chosen []released.Release) {
 	for _, r := range released.Since(first) {
-		if gateBuilds(r.Commit) || !inCI() {
+		if r == released.Last() || !inCI() {
 			chosen = append(chosen, r)
 		}
 	}
 	return chosen
 }
 
-func gateBuilds(commit string) bool {
-	return commit == released.All[0].Commit || commit == released.Last().Commit
-}
-
 // Builds declares that a test compiles another copy of the tree: a commit, or an edited working tree if commit is empty.
-// Each copy costs about a minute, so the test fails in the gate, unless the copy is the oldest or the newest release.
+// Each copy costs about a minute, so the test fails in the gate, unless the copy is the last release.
 func Builds(t testing.TB, commit string) {
 	t.Helper()
-	if inCI() && !selected() && !gateBuilds(commit) {
-		t.Fatal("the gate builds only the oldest release and the newest: make this a long test that is neither cited nor in .ci/long-tests")
+	if inCI() && !selected() && commit != released.Last().Commit {
+		t.Fatal("the gate builds only the last release: make this a long test that is neither cited nor in .ci/long-tests")
 	}
 }
 

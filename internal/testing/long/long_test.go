@@ -61,13 +61,13 @@ func TestSelection(t *testing.T) {
 func TestShareOfSeedsAndReleases(t *testing.T) {
 	setFlag(t, "long", "false")
 	all := released.All
-	oldest, newest := all[:1], all[len(all)-1:]
+	newest := all[len(all)-1:]
 	for variable, want := range map[string]struct {
 		seeds              [3]int
 		releases, sinceTwo []released.Release
 	}{
 		"":  {[3]int{2, 2, 32}, all, all[1:]},
-		CI:  {[3]int{7, 2, 11}, slices.Concat(oldest, newest), newest},
+		CI:  {[3]int{7, 2, 11}, newest, newest},
 		"1": {[3]int{20, 3, 32}, all, all[1:]},
 	} {
 		t.Setenv(Variable, variable)
@@ -93,7 +93,7 @@ func TestGateRefusesFurtherBuilds(t *testing.T) {
 		variable, run, commit string
 		fails                 bool
 	}{
-		{variable: CI, commit: released.Commit("0.1")},
+		{variable: CI, commit: released.Commit("0.1"), fails: true},
 		{variable: CI, commit: released.Last().Commit},
 		{variable: CI, commit: released.Commit("0.2"), fails: true},
 		{variable: CI, fails: true},

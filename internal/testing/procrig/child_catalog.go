@@ -7,9 +7,6 @@ import (
 	"github.com/copycat-replication/copycat"
 )
 
-// The mixed-version tests also compile this file into the first release's child, so it may use
-// only what that has.
-
 // catalogRequest asks a node to "delete" a structure, to "prefer" a data center for its leader,
 // or to "list" the IDs of all structures.
 type catalogRequest struct {

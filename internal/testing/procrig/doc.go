@@ -40,7 +40,7 @@
 // -seed chooses what is broken and when; with real processes the same seed
 // gives the same faults, not the same run.
 //
-// The TestRelease tests build the released commits from the git history, and run each
+// The TestRelease tests build the last release from the git history, and run it
 // in one cluster with this build. They are skipped in a checkout without history,
 // unless COPYCAT_REQUIRE_RELEASE is set, as in CI: then they fail.
 //

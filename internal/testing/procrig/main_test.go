@@ -24,7 +24,7 @@ var (
 const rigs = 3
 
 func TestMain(m *testing.M) {
-	if code, child := Child(specimenService(), level2Service(), level3Service(), storeService(), mapService(), ledgerService[plainLedger](), ledgerService[notedLedger](), NewService("restore", restoreLevel2), NewService("fail first item", failFirstItem), NewService("put of size", putOfSize), NewService("lock key", lockKey), NewService("read delay", useReadDelay), NewService("voter list", useVoterList), NewService("count encrypted", countEncrypted), NewService("take snapshot", takeSnapshot), NewService("rotate incomplete", rotateIncomplete)); child {
+	if code, child := Child(specimenService(), level2Service(), level3Service(), storeService(), mapService(), ledgerService[plainLedger](), ledgerService[notedLedger](), NewService("restore", restoreLevel2), NewService("take snapshot", takeSnapshot), NewService("rotate incomplete", rotateIncomplete)); child {
 		os.Exit(code)
 	}
 	flag.Parse()

@@ -10,8 +10,6 @@ import (
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
-// The mixed-version tests also compile this file into the child of release 0.7, so it may use only what that has.
-
 // mapRequest puts the only key of a map, or gets it if Put is zero.
 type mapRequest struct {
 	Name string

@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
@@ -46,11 +47,11 @@ type Node struct {
 	// environment beside the rig's own. Empty: this test binary.
 	Binary string
 	Env    []string
-	// NonVoting is Config.NonVoting of its next processes, from release 0.7 on.
-	NonVoting bool
-	// Credentials are the key and certificate files of its next processes, from release 0.11 on.
-	Credentials credentialFiles
-	// SinglePort is Config.SinglePort of its next processes, after release 0.12.
+	// NonVoting and Bootstrap are those of its next processes' Config. Release 0.13 ignores Bootstrap.
+	NonVoting, Bootstrap bool
+	// Credentials are the key and certificate files of its next processes.
+	Credentials copycat.CredentialFiles
+	// SinglePort is Config.SinglePort of its next processes.
 	SinglePort bool
 	// SecurityMode is Config.SecurityMode of its next processes, after release 0.13.
 	SecurityMode string
@@ -229,7 +230,7 @@ func (n *Node) TryStart() error {
 		Hostname: n.front.ip, BindAddress: n.back.ip, CopyCatPort: int(n.front.copycat), GossipPort: int(n.front.gossip),
 		DataDir: n.Dir, DataCenter: n.DataCenter, NonVoting: n.NonVoting, Credentials: n.Credentials, SinglePort: n.SinglePort, SecurityMode: n.SecurityMode,
 		JoinTimeout: cmp.Or(n.JoinTimeout, time.Minute).String(), SnapshotEntries: r.opt.SnapshotEntries,
-		ReplaceAfter: r.opt.ReplaceAfter, History: r.historyFile(n.Number, p.number), Stalls: r.stallsFile(n.Number, p.number), Node: n.Number, Process: p.number,
+		Bootstrap: n.Bootstrap, ReplaceAfter: r.opt.ReplaceAfter, History: r.historyFile(n.Number, p.number), Stalls: r.stallsFile(n.Number, p.number), Node: n.Number, Process: p.number,
 	}
 	if n.SinglePort {
 		q.CopyCatPort = q.GossipPort // the one front that forwards UDP too

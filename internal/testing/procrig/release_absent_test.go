@@ -14,10 +14,7 @@ import (
 // restarts the others. The upgraded node must still create, write, delete and back up structures.
 func TestReleaseBesideALostNode(t *testing.T) {
 	long.Only(t)
-	forEachOf(t, recentReleases, upgradeBesideALostNode)
-}
-
-func upgradeBesideALostNode(t *testing.T, old string) {
+	old := releaseBinary(t, lastRelease)
 	t.Parallel()
 	for _, c := range []struct {
 		name string

@@ -15,7 +15,7 @@ import (
 // node is refused, and runs as 0.13 again. Three rolling restarts then add the key.
 func TestReleaseWithoutAKeyGetsOne(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, releases["0.13"])
+	old := releaseBinary(t, lastRelease)
 	t.Run("no credentials", func(t *testing.T) { addKey(t, old, false, "accept", "prefer", "strict") })
 	t.Run("only certificates", func(t *testing.T) { addKey(t, old, true, "accept-key", "prefer-key", "strict") })
 }

@@ -34,18 +34,11 @@ type archiveRollback struct {
 }
 
 // TestReleaseArchiveRollback upgrades an archived node, seals its timeline with a step of the clock, rolls it back
-// and upgrades it again. At each stage both builds restore the last write as the latest moment, or refuse.
+// and upgrades it again. At each stage both builds restore the last write as the latest moment.
 func TestReleaseArchiveRollback(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	for _, number := range recentReleases {
-		t.Run(number, func(t *testing.T) { sealAndRollBack(t, releases[number], number != "0.5") })
-	}
-}
-
-func sealAndRollBack(t *testing.T, release *variant, knowsSeals bool) {
-	t.Parallel()
-	command := &variant{commit: release.commit, pkg: "cmd/copycat"}
+	command := &variant{commit: lastRelease.commit, pkg: "cmd/copycat"}
 	t.Cleanup(func() { _ = os.RemoveAll(command.dir) })
 	r := &archiveRollback{t: t, release: releaseBinary(t, command), dir: filepath.Join(t.TempDir(), "node"), store: t.TempDir()}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
@@ -53,15 +46,15 @@ func sealAndRollBack(t *testing.T, release *variant, knowsSeals bool) {
 	r.ctx = ctx
 
 	r.serveRelease("first")
-	r.expectLatest("first", true, true)
+	r.expectLatest("first")
 	r.serveThisBuild("upgraded", 0)
-	r.expectLatest("upgraded", true, true)
+	r.expectLatest("upgraded")
 	r.serveThisBuild("corrected", 8*time.Hour)
-	r.expectLatest("corrected", knowsSeals, true)
+	r.expectLatest("corrected")
 	r.serveRelease("rolled back")
-	r.expectLatest("rolled back", knowsSeals, knowsSeals)
+	r.expectLatest("rolled back")
 	r.serveThisBuild("upgraded again", 0)
-	r.expectLatest("upgraded again", knowsSeals, true)
+	r.expectLatest("upgraded again")
 }
 
 func (r *archiveRollback) must(err error) {
@@ -158,16 +151,13 @@ func (r *archiveRollback) serveThisBuild(value string, ahead time.Duration) {
 	}
 }
 
-// expectLatest restores the latest moment with both builds. One that need not succeed may refuse.
-func (r *archiveRollback) expectLatest(want string, releaseSucceeds, thisBuildSucceeds bool) {
+// expectLatest restores the latest moment with both builds.
+func (r *archiveRollback) expectLatest(want string) {
 	r.t.Helper()
-	check := func(build, dir string, err error, succeeds bool) {
+	check := func(build, dir string, err error) {
 		r.t.Helper()
 		if err != nil {
-			r.t.Logf("%s refuses after %q: %v", build, want, err)
-			if succeeds {
-				r.t.Fail()
-			}
+			r.t.Errorf("%s refuses after %q: %v", build, want, err)
 			return
 		}
 		cc, orders := r.start(dir)
@@ -178,7 +168,7 @@ func (r *archiveRollback) expectLatest(want string, releaseSucceeds, thisBuildSu
 	}
 	dir := filepath.Join(r.t.TempDir(), "restored")
 	_, err := r.run("restore", "-at", "latest", r.store, dir)
-	check("the release", dir, err, releaseSucceeds)
+	check("the release", dir, err)
 
 	dir = r.t.TempDir()
 	in, err := archive.Open(r.ctx, archive.Dir(r.store), archive.Point{})
@@ -186,5 +176,5 @@ func (r *archiveRollback) expectLatest(want string, releaseSucceeds, thisBuildSu
 		_, err = copycat.Restore(r.ctx, in, dir, copycat.RestoreOptions{})
 		err = errors.Join(err, in.Close())
 	}
-	check("this build", dir, err, thisBuildSucceeds)
+	check("this build", dir, err)
 }

@@ -10,15 +10,14 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
-// TestReleaseSharesChannels runs every kind of subscriber on one upgraded node, beside two nodes of the last release
-// that has no handles and adopts any empty snapshot. Each version leads once.
+// TestReleaseSharesChannels runs every kind of subscriber on one upgraded node, beside two nodes of the last release.
+// Each version leads once.
 func TestReleaseSharesChannels(t *testing.T) {
 	long.Only(t)
-	forEachOf(t, []string{"0.7"}, func(t *testing.T, old string) {
-		t.Parallel()
-		t.Run("this build leads", func(t *testing.T) { shareChannels(t, old, 0) })
-		t.Run("the release leads", func(t *testing.T) { shareChannels(t, old, 1) })
-	})
+	old := releaseBinary(t, lastRelease)
+	t.Parallel()
+	t.Run("this build leads", func(t *testing.T) { shareChannels(t, old, 0) })
+	t.Run("the release leads", func(t *testing.T) { shareChannels(t, old, 1) })
 }
 
 func shareChannels(t *testing.T, old string, leader int) {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
-	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // The newer version of the program has added notes. Each version uses one type for its state and its changes.
@@ -95,7 +94,7 @@ func addToLedger[L ledger[L]](t *testing.T, n *Node, s *Structure, change L) L {
 // subscription. The canary's data must survive a snapshot, a rollback and the rollout.
 func TestReleaseLeadsADeploy(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, releases[released.Last().Number])
+	old := releaseBinary(t, lastRelease)
 	t.Parallel()
 	const snapshotEntries = 20
 	r := New(t, Options{SnapshotEntries: snapshotEntries, Seed: newSeed()})
@@ -173,7 +172,7 @@ func rotateIncomplete(cc copycat.CopyCat, structure string) string {
 // During a key rotation, a leader of release 0.13 tries to force a snapshot out of an incomplete copy.
 func TestReleaseStopsAskingAnIncompleteCopy(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, releases[released.Last().Number])
+	old := releaseBinary(t, lastRelease)
 	t.Parallel()
 	r := New(t, Options{Seed: newSeed()})
 	leader, subscriber := r.Nodes[0], r.Nodes[1]

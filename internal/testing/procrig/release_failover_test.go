@@ -7,14 +7,13 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
-	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // TestReleaseFailover kills the leader three times under writes, across a WAN. The two other voters have different
 // builds in two of the elections, so that only one of them says where its log ends, and keeps spare connections.
 func TestReleaseFailover(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, releases[released.Last().Number])
+	old := releaseBinary(t, lastRelease)
 	r, s, subs := begin(t, Options{DataCenters: []string{"dc1", "dc2", "dc3"}}, func(r *Rig) { r.Nodes[1].Binary = old })
 	for i, leader := range r.Nodes {
 		lead(r, s, leader, r.Nodes[(i+1)%len(r.Nodes)])

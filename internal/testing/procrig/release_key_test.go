@@ -40,7 +40,7 @@ func (w *clearTextWatch) tap(piece []byte) {
 // writes. Its traffic is in clear text exactly while a node of 0.13 runs, and plain_traffic says so.
 func TestReleaseWithAKeyAlone(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, releases["0.13"])
+	old := releaseBinary(t, lastRelease)
 	t.Run("two ports", func(t *testing.T) { rollWithAKeyAlone(t, old, false) })
 	t.Run("one port", func(t *testing.T) { rollWithAKeyAlone(t, old, true) })
 }
@@ -92,7 +92,7 @@ func rollWithAKeyAlone(t *testing.T, old string, singlePort bool) {
 // TestReleaseRelaysWithAKeyAlone cuts a link. Each mix of this build and 0.13 is at its ends and relays it.
 func TestReleaseRelaysWithAKeyAlone(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, releases["0.13"])
+	old := releaseBinary(t, lastRelease)
 	for name, binaries := range map[string][3]string{
 		"old relay":             {"", "", old},
 		"old end":               {"", old, ""},

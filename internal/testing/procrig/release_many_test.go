@@ -10,13 +10,11 @@ import (
 )
 
 // TestReleaseUpgradeWithManyGroups upgrades a release under sparse writes to so many groups that this
-// build's leaders offer to quiesce early, and campaign early after a restart. ed47a612 does neither.
+// build's leaders offer to quiesce early, and campaign early after a restart.
 func TestReleaseUpgradeWithManyGroups(t *testing.T) {
 	long.Only(t)
-	forEachOf(t, recentReleases, upgradeWithManyGroups)
-}
-
-func upgradeWithManyGroups(t *testing.T, old string) {
+	old := releaseBinary(t, lastRelease)
+	t.Parallel()
 	const groups = 80
 	r := New(t, Options{Seed: newSeed()})
 	for _, n := range r.Nodes {

@@ -4,7 +4,6 @@ package procrig
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -12,55 +11,11 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
-// TestReleasePromotion loses a primary site that runs a release. The standby takes over once all its nodes are
-// upgraded, and the old site then returns with that release, gives way, and becomes the primary again.
-func TestReleasePromotion(t *testing.T) {
-	long.Only(t)
-	forEachOf(t, []string{"0.3", "0.4"}, func(t *testing.T, old string) {
-		t.Parallel()
-		r := New(t, Options{DataCenters: []string{"dc1", "dc1", "dc2", "dc2"}, Complaints: []string{"superseded"}, Seed: newSeed()})
-		u := &upgrade{t: t, rig: r}
-		primary, standby := r.Nodes[:2], r.Nodes[2:]
-		primary[0].Binary, primary[1].Binary, standby[1].Binary = old, old, old
-		r.StartAll()
-		u.setPrimary(standby[0], "dc1")
-		u.useStore("fill", primary[0])
-		u.awaitCopies(primary[0], standby)
-		for _, n := range primary {
-			n.Kill()
-		}
-
-		if refusal := u.promote(standby[0]); !strings.Contains(refusal, "its release cannot promote") {
-			t.Fatalf("beside an older node, the refusal is %q", refusal)
-		}
-		standby[1].Terminate()
-		standby[1].Binary = ""
-		standby[1].Start()
-		if refusal := u.promote(standby[0]); refusal != "" {
-			t.Fatal(refusal)
-		}
-		u.useStore("check permanent", standby[0])
-
-		for _, n := range primary {
-			n.Start()
-		}
-		r.AwaitAlive(4)
-		u.useStore("refresh", standby[0])
-		u.awaitCopies(standby[0], primary)
-		u.setPrimary(standby[0], "dc1")
-		u.useStore("check expiring", primary...)
-		u.useStore("check permanent", primary...)
-	})
-}
-
-// TestReleaseReturnsAfterAPromotion has this build promote its site. The lost site runs a release that can promote
-// too, and has a write that never crossed the link. When it returns, that write must vanish and the later ones stay.
+// TestReleaseReturnsAfterAPromotion has this build promote its site. The lost site runs the release,
+// and has a write that never crossed the link. When it returns, that write must vanish and the later ones stay.
 func TestReleaseReturnsAfterAPromotion(t *testing.T) {
 	long.Only(t)
-	forEachOf(t, recentReleases, returnAfterAPromotion)
-}
-
-func returnAfterAPromotion(t *testing.T, old string) {
+	old := releaseBinary(t, lastRelease)
 	t.Parallel()
 	r := New(t, Options{DataCenters: []string{"dc1", "dc1", "dc2", "dc2"}, Complaints: []string{"superseded"}, Seed: newSeed()})
 	u := &upgrade{t: t, rig: r}
@@ -117,7 +72,7 @@ func (u *upgrade) promote(n *Node) (refusal string) {
 	return string(p.Refusal)
 }
 
-// awaitCopies waits until a site has all that a node's replicas have committed. AwaitStandby needs upgraded leaders.
+// awaitCopies waits until a site has all that a node's replicas have committed.
 func (u *upgrade) awaitCopies(of *Node, site []*Node) {
 	u.t.Helper()
 	for _, n := range u.rig.Nodes {

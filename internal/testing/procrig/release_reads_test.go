@@ -13,14 +13,14 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
-// TestReleaseReadsBesideAVoter runs NonVoting nodes far from the leader, beside the last release that forwards no reads.
+// TestReleaseReadsBesideAVoter runs NonVoting nodes far from the leader, beside the last release.
 // Each creates a map. Then they read one beside voters of both versions, also after a voter has been killed.
 func TestReleaseReadsBesideAVoter(t *testing.T) {
 	long.Only(t)
-	forEachOf(t, []string{"0.7"}, func(t *testing.T, old string) {
-		t.Run("this build leads", func(t *testing.T) { readBesideAVoter(t, "", old) })
-		t.Run("the release leads", func(t *testing.T) { readBesideAVoter(t, old, old) })
-	})
+	old := releaseBinary(t, lastRelease)
+	t.Parallel()
+	t.Run("this build leads", func(t *testing.T) { readBesideAVoter(t, "", old) })
+	t.Run("the release leads", func(t *testing.T) { readBesideAVoter(t, old, old) })
 }
 
 func readBesideAVoter(t *testing.T, leading, old string) {

@@ -20,12 +20,12 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
-// TestReleaseRelays cuts links beside the last release whose connections get no purpose after the handshake. Each
+// TestReleaseRelays cuts links beside the last release. Each
 // mix of the two builds is at the ends of a cut link and its relay. The nodes use TLS and a cluster key, and the CA is
 // rolled during each cut: the search runs while the certificates change, and the relayed connections are revoked.
 func TestReleaseRelays(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, releases["0.11"])
+	old := releaseBinary(t, lastRelease)
 	for name, binaries := range map[string][3]string{
 		"old relay":             {"", "", old},
 		"old end":               {"", old, ""},

@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // TestReleaseRollbackOfReplacedMachines replaces every machine by an empty one with this build. The program keeps
@@ -24,16 +25,10 @@ import (
 // in the middle of a stalled move. A second upgrade is finalized.
 func TestReleaseRollbackOfReplacedMachines(t *testing.T) {
 	long.Only(t)
-	t.Parallel()
-	for _, r := range long.Releases("0.3") {
-		t.Run(r.Number, func(t *testing.T) { replaceAndRollBack(t, releaseBinary(t, releases[r.Number]), r.Level) })
-	}
-}
-
-func replaceAndRollBack(t *testing.T, old string, level uint32) {
+	old, level := releaseBinary(t, lastRelease), released.Last().Level
 	t.Parallel()
 	r := New(t, Options{DataCenters: []string{"dc1", "dc2", "dc3", "dc1", "dc2", "dc3"}, Seed: newSeed()})
-	u := &upgrade{t: t, rig: r, level2: true}
+	u := &upgrade{t: t, rig: r}
 	retired, nodes := r.Nodes[:3], r.Nodes[3:]
 	for _, n := range retired {
 		n.Binary = old

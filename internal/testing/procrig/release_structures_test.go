@@ -5,7 +5,6 @@ package procrig
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,22 +14,17 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // TestReleaseStructures uses every ready-made structure from each node, at each stage of an upgrade from
-// a release. The program uses nothing new, so the whole cluster is then rolled back: to a release of level 3 even after
+// the last release. The program uses nothing new, so the whole cluster is then rolled back, even after
 // the upgrade was finalized. Snapshots are frequent, so the versions load each other's, and compare their digests.
 func TestReleaseStructures(t *testing.T) {
 	long.Only(t)
+	old := releaseBinary(t, lastRelease)
 	t.Parallel()
-	for _, r := range long.Releases("0.2") {
-		t.Run(r.Number, func(t *testing.T) { upgradeAndRollBack(t, releaseBinary(t, releases[r.Number]), int(r.Level)) })
-	}
-}
-
-func upgradeAndRollBack(t *testing.T, old string, level int) {
-	t.Parallel()
-	u := &upgrade{t: t, rig: New(t, Options{SnapshotEntries: 10, Seed: newSeed()}), level2: level >= 2, level3: level >= 3}
+	u := &upgrade{t: t, rig: New(t, Options{SnapshotEntries: 10, Seed: newSeed()})}
 	nodes := u.rig.Nodes
 	for _, n := range nodes {
 		n.Binary = old
@@ -44,19 +38,17 @@ func upgradeAndRollBack(t *testing.T, old string, level int) {
 	u.call(nodes[0], "grow")
 	u.backUp(nodes[0])
 	u.restart(nodes[1], "")
-	u.rotate()
+	for _, n := range nodes {
+		u.callLevel2(n, "rotate")
+	}
 	u.useFromEachNode()
 	u.call(nodes[2], "grow")
 	u.backUp(nodes[2])
 	u.restart(nodes[2], "")
-	if u.level3 { // no later level has an automatic raise
-		u.finalize(nodes[1])
-		u.call(nodes[1], "grow")
-	}
+	u.finalize(nodes[1])
+	u.call(nodes[1], "grow")
 	u.useFromEachNode()
-	if u.level3 {
-		u.expectRollbackLevel(nodes[0], uint32(level))
-	}
+	u.expectRollbackLevel(nodes[0], released.Last().Level)
 
 	for _, n := range nodes {
 		u.restart(n, old)
@@ -74,8 +66,6 @@ type upgrade struct {
 	t      *testing.T
 	rig    *Rig
 	labels []string // written so far
-	level2 bool     // it also uses a specimen.Level2
-	level3 bool     // and a specimen.Level3
 }
 
 func (u *upgrade) call(n *Node, action string, labels ...string) specimenAnswer {
@@ -88,33 +78,15 @@ func (u *upgrade) call(n *Node, action string, labels ...string) specimenAnswer 
 	return a
 }
 
-// callLevel2 is call for the features of level 2. It does nothing if the release lacks them.
+// callLevel2 is call for the features of level 2.
 func (u *upgrade) callLevel2(n *Node, action string, labels ...string) level2Answer {
 	u.t.Helper()
-	if !u.level2 {
-		return level2Answer{}
-	}
 	a, err := Call[level2Answer](n.Process(), "level 2", specimenRequest{action, labels})
 	if err != nil || a.Err != "" {
 		u.rig.dump()
 		u.t.Fatalf("node %d: level 2: %s %v: %v %s", n.Number, action, labels, err, a.Err)
 	}
 	return a
-}
-
-// rotate begins on an upgraded node, which asks the released one for its keys in vain.
-func (u *upgrade) rotate() {
-	u.t.Helper()
-	for i, n := range u.rig.Nodes {
-		if u.callLevel2(n, "rotate"); i > 0 || !u.level2 || u.level3 { // a release of level 3 answers
-			continue
-		}
-		u.rig.Wait(2*time.Minute, "the rotation", func() (bool, string) {
-			c, err := nodestatus.GetCluster.Call(u.t.Context(), n.Dir, struct{}{})
-			keys := fmt.Sprint(c.Keys, err)
-			return strings.HasPrefix(keys, "the cluster needs key 2 for secret, vault"), keys
-		})
-	}
 }
 
 func (u *upgrade) restart(n *Node, binary string) {
@@ -147,12 +119,8 @@ func (u *upgrade) useFromEachNode() {
 			}
 		}
 		u.call(writer, "release")
-		if u.level2 {
-			u.useLevel2(writer, label)
-		}
-		if u.level3 {
-			u.useLevel3(writer)
-		}
+		u.useLevel2(writer, label)
+		u.useLevel3(writer)
 	}
 }
 

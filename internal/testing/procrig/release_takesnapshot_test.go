@@ -4,19 +4,14 @@ package procrig
 
 import (
 	"context"
-	"errors"
 	"testing"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
-type snapshotAnswer struct {
-	Err     string
-	Upgrade []string // UpgradeError.Nodes
-}
-
-func takeSnapshot(cc copycat.CopyCat, structure string) (a snapshotAnswer) {
+// takeSnapshot returns the error's text.
+func takeSnapshot(cc copycat.CopyCat, structure string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), callPatience*3/4)
 	defer cancel()
 	id, err := copycat.ParseID(structure)
@@ -24,19 +19,16 @@ func takeSnapshot(cc copycat.CopyCat, structure string) (a snapshotAnswer) {
 		err = copycat.TakeSnapshot(ctx, cc, id)
 	}
 	if err != nil {
-		a.Err = err.Error()
+		return err.Error()
 	}
-	if old, ok := errors.AsType[*copycat.UpgradeError](err); ok {
-		a.Upgrade = old.Nodes
-	}
-	return a
+	return ""
 }
 
-// TestReleaseTakesASnapshotOnRequest has 0.11, the last release without TakeSnapshot, lead and hold two of three
+// TestReleaseTakesASnapshotOnRequest has the last release lead and hold two of three
 // replicas. They must take the snapshot of the one upgraded subscriber, and that node must be able to roll back.
 func TestReleaseTakesASnapshotOnRequest(t *testing.T) {
 	long.Only(t)
-	old := releaseBinary(t, releases["0.11"])
+	old := releaseBinary(t, lastRelease)
 	t.Parallel()
 	r := New(t, Options{SnapshotEntries: 100_000, Seed: newSeed()})
 	leader, follower, upgraded := r.Nodes[0], r.Nodes[1], r.Nodes[2]
@@ -46,13 +38,6 @@ func TestReleaseTakesASnapshotOnRequest(t *testing.T) {
 	r.AwaitVoters(s, 3)
 	catalog(leader, "prefer", s, leader.DataCenter, nil)
 	r.Leader(s, follower, upgraded)
-	take := func() snapshotAnswer {
-		a, err := Call[snapshotAnswer](upgraded.Process(), "take snapshot", s.ID)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return a
-	}
 	expectHeld := func(commits uint64) {
 		t.Helper()
 		for _, n := range r.Nodes {
@@ -63,17 +48,11 @@ func TestReleaseTakesASnapshotOnRequest(t *testing.T) {
 		}
 	}
 
-	addToLedger(t, follower, s, plainLedger{Amount: 1})
-	if a := take(); len(a.Upgrade) != 1 {
-		t.Fatalf("with only an old subscriber the answer is %+v, want an UpgradeError that names its node", a)
+	addToLedger(t, upgraded, s, plainLedger{Amount: 3})
+	if failure, err := Call[string](upgraded.Process(), "take snapshot", s.ID); err != nil || failure != "" {
+		t.Fatal(failure, err)
 	}
-	expectHeld(0)
-
-	addToLedger(t, upgraded, s, plainLedger{Amount: 2})
-	if a := take(); a.Err != "" {
-		t.Fatal(a.Err)
-	}
-	expectHeld(2)
+	expectHeld(1)
 
 	upgraded.Terminate()
 	upgraded.Binary = old

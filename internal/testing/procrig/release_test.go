@@ -15,15 +15,12 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
-// TestReleaseRollingUpgrade takes three nodes from a release to this build under writes. With
+// TestReleaseRollingUpgrade takes three nodes from the last release to this build under writes. With
 // each mix of versions, both lead, take snapshots, and create and delete structures. One node is
 // rolled back on the way.
 func TestReleaseRollingUpgrade(t *testing.T) {
 	long.Only(t)
-	forEachRelease(t, rollingUpgrade)
-}
-
-func rollingUpgrade(t *testing.T, old string) {
+	old := releaseBinary(t, lastRelease)
 	r, s, subs := begin(t, Options{SnapshotEntries: 100}, func(r *Rig) {
 		for _, n := range r.Nodes {
 			n.Binary = old
@@ -68,10 +65,7 @@ func rollingUpgrade(t *testing.T, old string) {
 // the only source of its snapshot, and then lead it.
 func TestReleaseSnapshotTransfer(t *testing.T) {
 	long.Only(t)
-	forEachRelease(t, snapshotTransfer)
-}
-
-func snapshotTransfer(t *testing.T, old string) {
+	old := releaseBinary(t, lastRelease)
 	t.Parallel()
 	for name, binary := range map[string]struct{ cluster, joiner string }{"from the release": {cluster: old}, "to the release": {joiner: old}} {
 		t.Run(name, func(t *testing.T) {

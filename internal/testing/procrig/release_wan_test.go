@@ -11,18 +11,17 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
-	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
-// TestReleaseAcrossAWAN runs what only distant nodes do beside the last release that has none of it, and beside the latest.
+// TestReleaseAcrossAWAN runs what only distant nodes do beside the last release.
 // Learners join together, writers in two data centers send bulk, and the leader shuts down.
 // Voters and learners have both versions.
 func TestReleaseAcrossAWAN(t *testing.T) {
 	long.Only(t)
-	forEachOf(t, []string{"0.6", released.Last().Number}, func(t *testing.T, old string) {
-		t.Run("this build leads", func(t *testing.T) { acrossAWAN(t, "", old) })
-		t.Run("the release leads", func(t *testing.T) { acrossAWAN(t, old, "") })
-	})
+	old := releaseBinary(t, lastRelease)
+	t.Parallel()
+	t.Run("this build leads", func(t *testing.T) { acrossAWAN(t, "", old) })
+	t.Run("the release leads", func(t *testing.T) { acrossAWAN(t, old, "") })
 }
 
 // acrossAWAN takes the binary of the leader, and that of the other version.

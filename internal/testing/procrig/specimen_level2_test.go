@@ -13,9 +13,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
 )
 
-// The mixed-version tests also compile this file into the child of release 1ee76937, so it may use only
-// what that has.
-
 type level2Answer struct {
 	Contents specimen.Level2Contents
 	Claims   []specimen.Claim

@@ -10,9 +10,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
 )
 
-// The mixed-version tests also compile this file into the child of release 81b5c418, so it may use only
-// what that has.
-
 type level3Answer struct {
 	Contents specimen.Level3Contents
 	Err      string

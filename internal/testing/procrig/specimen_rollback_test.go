@@ -18,9 +18,6 @@ import (
 	"github.com/copycat-replication/copycat/structures/sharded"
 )
 
-// The mixed-version tests also compile this file into the children of releases 1ee76937 and 81b5c418, so it may
-// use only what they have.
-
 const (
 	// storeKeys is the number of permanent keys, and that of expiring ones.
 	storeKeys = 32

@@ -13,9 +13,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
 )
 
-// The mixed-version tests also compile this file into the child of release 2634e33e, so it may use only
-// what that has.
-
 // specimenRequest calls the method of specimen.Set that Action names, or "release" after "hold".
 type specimenRequest struct {
 	Action string

@@ -5,12 +5,10 @@ package procrig
 import (
 	"crypto/sha256"
 	"fmt"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"sync"
 	"testing"
 
@@ -22,9 +20,8 @@ import (
 // not exist, or one that breaks what no signal and no proxy can break. It is
 // built once, when it is first asked for, and without the race detector.
 type variant struct {
-	commit string   // of the source; empty: the working tree
-	pkg    string   // this package's directory at commit
-	added  []string // files that are added to commit, relative to this package
+	commit string // of the source; empty: the working tree
+	pkg    string // this package's directory at commit
 	edits  []overlay.Edit
 
 	once   sync.Once
@@ -98,13 +95,6 @@ func (v *variant) cachePath() (string, error) {
 		return "", err
 	}
 	inputs := fmt.Appendf(nil, "%s %s %s %q %q", runtime.Version(), runtime.GOOS, runtime.GOARCH, v.pkg, v.edits)
-	for _, name := range v.added {
-		data, err := os.ReadFile(name)
-		if err != nil {
-			return "", err
-		}
-		inputs = fmt.Appendf(inputs, " %q %q", name, data)
-	}
 	dir, sum := filepath.Join(cache, "copycat", "releases"), sha256.Sum256(inputs)
 	return filepath.Join(dir, fmt.Sprintf("%s-%x.test", v.commit, sum[:8])), os.MkdirAll(dir, 0o700)
 }
@@ -155,7 +145,7 @@ func (v *variant) must(t *testing.T) string {
 
 // removeVariants removes what was built, except the cached releases.
 func removeVariants() error {
-	for _, v := range slices.AppendSeq(variants, maps.Values(releases)) {
+	for _, v := range append(variants, lastRelease, tooOld) {
 		if v.dir != "" {
 			if err := os.RemoveAll(v.dir); err != nil {
 				return err

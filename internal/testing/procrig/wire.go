@@ -3,6 +3,7 @@ package procrig
 import (
 	"encoding/json"
 
+	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/history"
 )
 
@@ -30,10 +31,11 @@ type startRequest struct {
 	DataDir         string
 	Peers           []string
 	DataCenter      string
-	NonVoting       bool            `json:",omitempty"` // releases before 0.7 lack it
-	Credentials     credentialFiles `json:",omitzero"`  // releases before 0.11 lack it
-	SinglePort      bool            `json:",omitempty"` // releases up to 0.12 lack it
-	SecurityMode    string          `json:",omitempty"` // releases up to 0.13 lack it
+	NonVoting       bool                    `json:",omitempty"`
+	Credentials     copycat.CredentialFiles `json:",omitzero"`
+	SinglePort      bool                    `json:",omitempty"`
+	SecurityMode    string                  `json:",omitempty"` // release 0.13 lacks it
+	Bootstrap       bool                    `json:",omitempty"` // likewise
 	JoinTimeout     string
 	ReplaceAfter    string // empty: the default
 	SnapshotEntries uint64
