@@ -57,6 +57,7 @@ func sections() []section {
 			{"get", asDataTask(getKey), "print the value of a key in a map or a sharded store"},
 			{"put", asDataTask(putKey), "set a key"},
 			{"del", asDataTask(deleteKey), "delete a key, or all with a prefix"},
+			{"compact", asDataTask(compact), "erase deleted and overwritten values from the history and the replicas"},
 			{"keys", asDataTask(listKeys), "list keys"},
 			{"watch", asDataTask(watchKeys), "print changes of keys as they happen"},
 			{"holders", asDataTask(showHolders), "list the holders and waiters of a lock or a lock set"},

@@ -55,7 +55,7 @@ func askKeys(ctx context.Context, t *task, req inquiry.Request, yield func(inqui
 // mapOnly names the part of a request that a sharded store lacks, if any.
 func mapOnly(req inquiry.Request) string {
 	switch {
-	case req.Op == inquiry.GetAt, req.Op == inquiry.ListAt:
+	case req.Op == inquiry.GetAt, req.Op == inquiry.ListAt, req.Op == inquiry.TrimAt:
 		return "-revision"
 	case len(req.Value) > structures.MaxValueBytes:
 		return "a value over 1 MiB"
@@ -65,9 +65,11 @@ func mapOnly(req inquiry.Request) string {
 	return ""
 }
 
+const pastReadUsage = "read a map as it was at this `revision`, which its history must still reach"
+
 // revisionFlag defines -revision, which turns req into the operation past.
-func (t *task) revisionFlag(req *inquiry.Request, past inquiry.Op) {
-	t.flags.Func("revision", "read a map as it was at this `revision`, which its history must still reach", func(text string) (err error) {
+func (t *task) revisionFlag(req *inquiry.Request, past inquiry.Op, usage string) {
+	t.flags.Func("revision", usage, func(text string) (err error) {
 		req.Op = past
 		if req.Number, err = strconv.ParseUint(text, 10, 64); err != nil {
 			return errNotUnsigned
@@ -78,7 +80,7 @@ func (t *task) revisionFlag(req *inquiry.Request, past inquiry.Op) {
 
 func getKey(ctx context.Context, t *task) error {
 	req := inquiry.Request{Op: inquiry.Get}
-	t.revisionFlag(&req, inquiry.GetAt)
+	t.revisionFlag(&req, inquiry.GetAt, pastReadUsage)
 	raw := t.flags.Bool("raw", false, "write the exact bytes of the value, to a file or a pipe")
 	absentCode := t.flags.Uint("absent-code", 1, "exit with this `code` if the key is absent, so that a script can tell that from a failure")
 	operands, err := t.parse(ctx, "MAP KEY", "Prints the value of a key in a map or a sharded store. The exit code is 1 if there is none, as for a failure.")
@@ -116,7 +118,7 @@ var errEnough = errors.New("the limit is reached")
 func listKeys(ctx context.Context, t *task) error {
 	req := inquiry.Request{Op: inquiry.List}
 	t.flags.StringVar(&req.Key, "prefix", "", "only keys that start with this `text`")
-	t.revisionFlag(&req, inquiry.ListAt)
+	t.revisionFlag(&req, inquiry.ListAt, pastReadUsage)
 	t.flags.BoolVar(&req.Values, "values", false, "also print the values")
 	t.flags.Uint64Var(&req.Limit, "limit", 0, "stop after this `number` of keys; 0 prints all")
 	if _, err := t.parse(ctx, "MAP", "Lists the keys of a map or a sharded store in order."); err != nil {

@@ -18,38 +18,52 @@ import (
 const announcePoll = 100 * time.Millisecond
 
 func takeSnapshot(ctx context.Context, t *task) error {
-	wait := t.flags.Duration("wait", 10*time.Minute, "give up if the replicas do not have the snapshot after this `time`")
-	if _, err := t.parse(ctx, "STRUCTURE", "Has a subscriber produce a snapshot of all changes so far, and waits until every replica holds it.\n"+
+	s := snapshotter{t: t}
+	if err := s.parse(ctx, "STRUCTURE", "Has a subscriber produce a snapshot of all changes so far, and waits until every replica holds it.\n"+
 		"For a ready-made structure that no program has open, the command loads the state and produces the snapshot itself."); err != nil {
 		return err
 	}
-	if *wait <= 0 {
-		return usageError(t.flags, "-wait must be positive")
-	}
-	s := snapshotter{t: t, bar: newProgressBar(t.flags.Output()), deadline: time.Now().Add(*wait)}
-	err := s.run(ctx)
-	if s.bar.erase(); err != nil {
+	if err := s.run(ctx); err != nil {
 		return err
 	}
 	return emit(t, t.changed("snapshot"), "every replica of "+display.Name(t.name)+" holds a snapshot of all changes so far")
 }
 
-// snapshotter is one run of copycat snapshot.
+// snapshotter takes the snapshot of copycat snapshot or copycat compact.
 type snapshotter struct {
-	t        *task
-	bar      *progressBar
-	deadline time.Time
+	t         *task
+	dropOlder bool
+	wait      time.Duration
+	bar       *progressBar
+	deadline  time.Time
 }
 
-func (s snapshotter) run(ctx context.Context) error {
+// parse is task.parse with the flag -wait.
+func (s *snapshotter) parse(ctx context.Context, operand, text string) error {
+	s.t.flags.DurationVar(&s.wait, "wait", 10*time.Minute, "give up if the replicas do not have the snapshot after this `time`")
+	_, err := s.t.parse(ctx, operand, text)
+	if err == nil && s.wait <= 0 {
+		return usageError(s.t.flags, "-wait must be positive")
+	}
+	return err
+}
+
+func (s *snapshotter) run(ctx context.Context) error {
+	s.bar, s.deadline = newProgressBar(s.t.flags.Output()), time.Now().Add(s.wait)
+	defer s.bar.erase()
 	report, err := s.ask(ctx, nil)
 	if err == nil && len(unopened(report)) > 0 && slices.Contains(readyMadeKinds, s.t.structure.Kind) {
 		report, err = s.produce(ctx, report)
 	}
-	if err == nil && report.Error != "" {
-		err = errors.New(report.Error)
+	switch {
+	case err != nil:
+		return err
+	case report.Error != "":
+		return errors.New(report.Error)
+	case s.dropOlder && !report.DroppedOlder:
+		return fmt.Errorf("the node on %s runs an older release, which cannot have them dropped; use an upgraded node", s.t.dir)
 	}
-	return err
+	return nil
 }
 
 // unopened returns the Raft groups that lack a snapshot because no program keeps a copy.
@@ -63,7 +77,7 @@ func unopened(report nodestatus.SnapshotReport) (groups []id.Structure) {
 }
 
 // produce stores the snapshots that the first report lacks, and waits until the replicas have them.
-func (s snapshotter) produce(ctx context.Context, first nodestatus.SnapshotReport) (nodestatus.SnapshotReport, error) {
+func (s *snapshotter) produce(ctx context.Context, first nodestatus.SnapshotReport) (nodestatus.SnapshotReport, error) {
 	t := s.t
 	s.bar.draw("no program has the structure open, so this command produces the snapshot")
 	node := &mirror.Node{Dir: t.dir, Name: t.name, ID: t.structure.ID, Timeout: t.timeout, Keyring: t.keyring, Snapshots: unopened(first)}
@@ -86,11 +100,11 @@ func (s snapshotter) produce(ctx context.Context, first nodestatus.SnapshotRepor
 }
 
 // ask has the node take the snapshot, shows its progress, and returns its last report.
-func (s snapshotter) ask(ctx context.Context, goals []nodestatus.SnapshotGoal) (nodestatus.SnapshotReport, error) {
+func (s *snapshotter) ask(ctx context.Context, goals []nodestatus.SnapshotGoal) (nodestatus.SnapshotReport, error) {
 	t := s.t
 	ctx, cancel := context.WithDeadline(ctx, s.deadline.Add(t.timeout)) // the node gives up first, and names the cause
 	defer cancel()
-	req := nodestatus.SnapshotRequest{Structure: t.structure.ID, Name: t.structure.Name, Timeout: time.Until(s.deadline), Goals: goals}
+	req := nodestatus.SnapshotRequest{Structure: t.structure.ID, Name: t.structure.Name, Timeout: time.Until(s.deadline), Goals: goals, DropOlder: s.dropOlder}
 	answer, err := nodestatus.TakeSnapshot.Open(ctx, t.dir, req, nil)
 	if err != nil {
 		return nodestatus.SnapshotReport{}, err

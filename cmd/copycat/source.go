@@ -112,6 +112,7 @@ func (t *task) loadCopy(ctx context.Context, node *mirror.Node, kind string) err
 func (t *task) closeCopy(ctx context.Context) {
 	if t.copy != nil {
 		_ = t.copy.Close(context.WithoutCancel(ctx))
+		t.copy = nil
 	}
 }
 

@@ -24,5 +24,5 @@ func (n *Node) takeSnapshot(ctx context.Context, req nodestatus.SnapshotRequest,
 			buffered.Flush()
 		}
 	})
-	return out.Encode(nodestatus.SnapshotReport{Error: nodestatus.Text(err), Goals: goals})
+	return out.Encode(nodestatus.SnapshotReport{Error: nodestatus.Text(err), Goals: goals, DroppedOlder: req.DropOlder && err == nil})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -82,6 +83,17 @@ func ReadDelay(subscription handled, s *id.Structure) time.Duration {
 		}
 	}
 	return 0
+}
+
+// DropOlderCopies takes a snapshot of a subscription's structure, and has its replicas drop all that precedes it.
+// A sharded store includes its shards.
+func DropOlderCopies(ctx context.Context, subscription handled, s *id.Structure, name string) error {
+	n := nodeOf(subscription)
+	if n == nil {
+		return errors.ErrUnsupported
+	}
+	_, err := n.Structures().TakeSnapshot(ctx, nodestatus.SnapshotRequest{Structure: *s, Name: name, DropOlder: true}, func(string) {})
+	return err
 }
 
 // MaxProposalBytes returns that setting of a subscription's node, or 0 for a mock.

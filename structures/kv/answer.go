@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"strconv"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
+	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvstate"
@@ -31,6 +33,11 @@ func (s *store) answer(ctx context.Context, req inquiry.Request, yield func(inqu
 		return answerWatch(ctx, m, req, yield)
 	case inquiry.Put, inquiry.PutLarge, inquiry.PutIf, inquiry.Delete, inquiry.DeleteIf:
 		return "", editorOf(ctx, m, req).Answer(req, yield)
+	case inquiry.Trim:
+		_, err := m.commit(ctx, "compact", &kvpb.Command{TrimThrough: math.MaxUint64})
+		return "", err
+	case inquiry.TrimAt:
+		return "", m.trimThrough(ctx, req.Number)
 	case inquiry.DeletePrefix:
 		n, err := m.DeleteRange(ctx, Prefix(req.Key))
 		if err != nil {
@@ -145,6 +152,7 @@ func answerWatch(ctx context.Context, m *Map[string], req inquiry.Request, yield
 		return "", err
 	}
 	w := m.Watcher(Prefix(req.Key), from)
+	w.oldest = 0 // it continues a running watch, so it may read the spill
 	cursor := func() string { return strconv.FormatUint(w.Revision()+1, 10) }
 	if from == 0 {
 		return cursor(), nil

@@ -55,6 +55,18 @@ func eachSize(b *testing.B, run func(*testing.B, keyspace)) {
 	}
 }
 
+// BenchmarkCompact erases one deleted value, which costs a snapshot of the whole map.
+func BenchmarkCompact(b *testing.B) {
+	eachSize(b, func(b *testing.B, keys keyspace) {
+		m := filledNode(b, keys)
+		for i := 0; b.Loop(); i++ {
+			deleted, err := m.Delete(b.Context(), keys.at(i))
+			check(b, err)
+			check(b, m.Compact(b.Context(), deleted.Revision))
+		}
+	})
+}
+
 // BenchmarkLocalGet reads uniformly random keys.
 func BenchmarkLocalGet(b *testing.B) {
 	keys := newKeyspace(100_000)

@@ -89,6 +89,12 @@ func ExampleMap() {
 		fmt.Println(event.Key, "is now", event.New.Value)
 	}
 
+	deleted, err := m.Delete(ctx, "sold/apples")
+	check(err)
+	check(m.Compact(ctx, deleted.Revision))
+	_, err = m.ViewAt(ctx, deleted.Revision-1)
+	fmt.Println(errors.Is(err, kv.ErrCompacted)) // true
+
 	models, err := kv.Open[[]byte](ctx, cc, "models", kv.WithMaxValueBytes(6<<20))
 	check(err)
 	_, err = models.Put(ctx, "ranking", make([]byte, 2<<20))
@@ -97,6 +103,7 @@ func ExampleMap() {
 	// fruit/apples 9
 	// fruit/apples is now 9
 	// fruit/apples is gone, and was 9
+	// true
 }
 
 func ExampleWatcher() {

@@ -74,7 +74,7 @@ func versionOf(cmd *kvpb.Command) byte {
 
 // needsV2 reports whether format version 1 cannot express a command.
 func needsV2(cmd *kvpb.Command) bool {
-	return cmd.Ticket != 0 || cmd.Lease != nil || cmd.Reserve != nil || slices.ContainsFunc(cmd.Writes, func(w *kvpb.Write) bool {
+	return cmd.Ticket != 0 || cmd.TrimThrough != 0 || cmd.Lease != nil || cmd.Reserve != nil || slices.ContainsFunc(cmd.Writes, func(w *kvpb.Write) bool {
 		return w.Type > kvpb.Write_DELETE_RANGE || w.Lease != 0 || w.KeepTtl || len(w.Fences) > 0
 	})
 }

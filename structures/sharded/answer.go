@@ -45,6 +45,8 @@ func (s *Store[T]) answer(ctx context.Context, req inquiry.Request, yield func(i
 		return answerList(ctx, stored, req, yield)
 	case inquiry.Watch:
 		return answerWatch(ctx, stored, req, yield)
+	case inquiry.Trim:
+		return "", s.wrap("compact", trimShards(ctx, s.router))
 	case inquiry.Put, inquiry.PutIf, inquiry.Delete, inquiry.DeleteIf:
 		return "", editorOf(ctx, stored, req).Answer(req, yield)
 	}
@@ -135,7 +137,7 @@ func answerList(ctx context.Context, s *Store[string], req inquiry.Request, yiel
 }
 
 func answerWatch(ctx context.Context, s *Store[string], req inquiry.Request, yield func(inquiry.Row) error) (string, error) {
-	w, err := s.Watch(ctx, req.Key, Cursor(req.Cursor))
+	w, err := s.watch(ctx, req.Key, Cursor(req.Cursor), true)
 	if err != nil {
 		return req.Cursor, err
 	}

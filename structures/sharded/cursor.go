@@ -47,7 +47,7 @@ func (c Cursor) parse(store uint64) (sequences []uint64, err error) {
 }
 
 // resolve returns the sequence numbers to watch from, after checking that the shards retain what follows.
-func (c Cursor) resolve(ctx context.Context, rt *router) (sequences []uint64, err error) {
+func (c Cursor) resolve(ctx context.Context, rt *router, continues bool) (sequences []uint64, err error) {
 	if c != "" {
 		if sequences, err = c.parse(rt.host.member.identityIn(rt.shardMap.Current())); err != nil {
 			return nil, err
@@ -67,7 +67,7 @@ func (c Cursor) resolve(ctx context.Context, rt *router) (sequences []uint64, er
 			sequences[i] = h.GetSequence()
 		case sequences[i] > h.GetSequence():
 			return nil, fmt.Errorf("%w: it is ahead of shard %d", ErrBadCursor, i)
-		case !shard.Retains(h, sequences[i]):
+		case !continues && !shard.Retains(h, sequences[i]):
 			return nil, fmt.Errorf("shard %d: %w", i, errBeyondHistory)
 		}
 	}

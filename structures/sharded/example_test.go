@@ -79,6 +79,10 @@ func ExampleStore() {
 	check(err)
 	fmt.Println(event.Type, event.Key, event.Value)
 
+	_, err = store.Delete(ctx, "{42}/savings")
+	check(err)
+	check(store.Compact(ctx))
+
 	orders, err := sharded.Open[string](ctx, cc, "orders", sharded.WithShards(2), sharded.WithDeduplicationWindow(time.Hour))
 	check(err)
 	_, err = orders.Put(ctx, "order/7", "placed", sharded.WithIdempotencyKey("request-1")) // sharded.ErrFull at the limit

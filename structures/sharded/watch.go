@@ -41,10 +41,15 @@ type Watcher[T any] struct {
 // Later, an unavailable shard only delays events. ctx bounds only this call: close the watcher when done.
 // copycat.RequireQuorum on ctx also applies to each Next.
 func (s *Store[T]) Watch(ctx context.Context, prefix string, from Cursor) (*Watcher[T], error) {
+	return s.watch(ctx, prefix, from, false)
+}
+
+// watch is Watch. If the watcher continues a running one, it may begin with events that only a shard's spill has.
+func (s *Store[T]) watch(ctx context.Context, prefix string, from Cursor, continues bool) (*Watcher[T], error) {
 	if err := cmp.Or(checkPrefix(prefix), checkConsistent(s.member.state.Current())); err != nil {
 		return nil, s.wrap("watch", err)
 	}
-	sequences, err := from.resolve(ctx, s.router)
+	sequences, err := from.resolve(ctx, s.router, continues)
 	if err != nil {
 		return nil, s.wrap("watch", err)
 	}

@@ -55,6 +55,8 @@ const (
 	PutLarge Op = "put large" // of a value over 1 MiB; commands of release 0.13 send it, and Put
 	PutIf    Op = "put if"    // with an Edit, and a value of any size
 	DeleteIf Op = "delete if" // with an Edit
+	Trim     Op = "trim"      // drops the history
+	TrimAt   Op = "trim at"   // only through the revision in Number
 )
 
 // Request is one step of a data command.
@@ -74,7 +76,7 @@ type Request struct {
 
 // Writes reports whether the request changes the structure.
 func (r Request) Writes() bool {
-	return slices.Contains([]Op{Put, PutLarge, PutIf, Delete, DeleteIf, DeletePrefix, Break, Enqueue, Requeue, Discard}, r.Op)
+	return slices.Contains([]Op{Put, PutLarge, PutIf, Delete, DeleteIf, DeletePrefix, Trim, TrimAt, Break, Enqueue, Requeue, Discard}, r.Op)
 }
 
 func (r Request) waits() bool { return r.Follow && r.Cursor != "" }

@@ -16,6 +16,8 @@ type SnapshotRequest struct {
 	Timeout   time.Duration `json:"timeout_ns"`
 	// Goals continue an earlier request, so that changes committed since then need no further snapshot.
 	Goals []SnapshotGoal `json:"goals,omitempty"`
+	// DropOlder has the replicas also drop the snapshots and the log that precede the snapshot.
+	DropOlder bool `json:"drop_older,omitempty"`
 }
 
 // SnapshotGoal says how many changes the snapshot of one Raft group must cover.
@@ -30,4 +32,6 @@ type SnapshotReport struct {
 	Stage string         `json:"stage,omitempty"` // empty in the last report
 	Error string         `json:"error,omitempty"`
 	Goals []SnapshotGoal `json:"goals,omitempty"`
+	// DroppedOlder confirms SnapshotRequest.DropOlder, which release 0.13 ignores.
+	DroppedOlder bool `json:"dropped_older,omitempty"`
 }

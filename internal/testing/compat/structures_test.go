@@ -22,8 +22,15 @@ func forEachStructuresFixture(t *testing.T, test func(t *testing.T, fixture stri
 	forEachFixture(t, "0.2", "-structures", test)
 }
 
+// The steps run in turn, because two copies of a fixture have the same node ID.
 func TestReleasedStructuresOpenWhole(t *testing.T) {
-	forEachStructuresFixture(t, func(t *testing.T, fixture string) { useStructures(t, fixture, unpack(t, fixture)) })
+	forEachStructuresFixture(t, func(t *testing.T, fixture string) {
+		useStructures(t, fixture, unpack(t, fixture))
+		compacted := unpack(t, fixture)
+		compactReleased(t, compacted)
+		useStructures(t, fixture, compacted)
+		correctReleased(t, fixture, compacted)
+	})
 }
 
 func TestReleasedBackupRestoresWhole(t *testing.T) {

@@ -39,6 +39,8 @@ var workloads = []workload{
 	{name: "counter", begin: counterWorkload},
 	{name: "names", begin: namesWorkload},
 	{name: "store", begin: storeWorkload},
+	{name: "erased-map", begin: erasedMapWorkload},
+	{name: "erased-store", begin: erasedStoreWorkload},
 	{name: "archive", begin: archiveWorkload},
 	{name: "deploys", begin: deploysWorkload},
 }

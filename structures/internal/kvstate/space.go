@@ -57,11 +57,13 @@ func (m *Machine) SurplusEnd() (revision uint64) {
 // TrimCommand implements base.Trimmer.
 func (m *Machine) TrimCommand() base.Message { return &kvpb.Command{TrimThrough: m.SurplusEnd()} }
 
-// TrimThrough drops the events up to and including a revision.
+// TrimThrough drops the events up to and including a revision. The spill keeps them for trimGrace.
 func (h *History) TrimThrough(revision uint64) {
+	events, bytes := h.Events, h.Bytes
 	for len(h.Events) > 0 && h.Events[0].Revision <= revision {
 		h.dropOldest()
 	}
+	h.spillBriefly(events[:len(events)-len(h.Events)], bytes-h.Bytes)
 	h.Events, h.dropped = slices.Clone(h.Events), 0
 	if len(h.Events) == 0 {
 		h.Events = nil // a clone of nothing still points into the array

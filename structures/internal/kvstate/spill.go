@@ -13,11 +13,14 @@ const (
 	maxSpill = 8
 	// spillTime is how long a spill outlasts its last use.
 	spillTime = 20 * time.Second
+	// trimGrace is how long a spill keeps what a command has trimmed, whether or not it is used.
+	trimGrace = 5 * time.Second
 )
 
 // Spill keeps the events that a large revision has pushed out of the history, and that revision itself, for
 // the watchers of this copy. They might otherwise be gone before even a prompt watcher runs. A revision is
-// large if it takes more than half of a limit. A spill is not replicated, and is safe for concurrent use.
+// large if it takes more than half of a limit. It also keeps what TrimThrough has dropped, so that a deletion and a
+// compaction in quick succession end no watch. A spill is not replicated, and is safe for concurrent use.
 type Spill struct {
 	wanted atomic.Bool
 
@@ -46,13 +49,26 @@ func (s *Spill) keep(r run) {
 	defer s.mu.Unlock()
 	s.runs, s.weight = append(s.runs, r), s.weight+r.weight
 	for s.weight > maxSpill {
-		s.weight -= s.runs[0].weight
-		s.runs[0], s.runs = run{}, s.runs[1:]
+		s.dropOldestLocked()
 	}
 	if s.expiry == nil {
 		s.expiry = time.AfterFunc(spillTime, s.clear)
 	}
 	s.expiry.Reset(spillTime)
+}
+
+func (s *Spill) dropOldestLocked() {
+	s.weight -= s.runs[0].weight
+	s.runs[0], s.runs = run{}, s.runs[1:]
+}
+
+// dropBefore drops the runs that begin before an ordinal.
+func (s *Spill) dropBefore(ordinal uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(s.runs) > 0 && s.runs[0].first < ordinal {
+		s.dropOldestLocked()
+	}
 }
 
 func (s *Spill) clear() {
@@ -114,9 +130,22 @@ func (h *History) measure(e *Event) {
 
 // spill is given the events that Trim has just dropped, and their size.
 func (h *History) spill(dropped []Event, bytes uint64) {
-	if len(dropped) == 0 || dropped[0].Revision > h.newest.lastLarge || !h.Spill.wanted.Load() {
+	if len(dropped) > 0 && dropped[0].Revision <= h.newest.lastLarge && h.Spill.wanted.Load() {
+		h.keepInSpill(dropped, bytes)
+	}
+}
+
+// spillBriefly is spill for TrimThrough. After trimGrace the spill has neither these events nor any earlier ones.
+func (h *History) spillBriefly(dropped []Event, bytes uint64) {
+	if len(dropped) == 0 || !h.Spill.wanted.Load() {
 		return
 	}
+	h.keepInSpill(slices.Clone(dropped), bytes) // a few events must not pin the whole array
+	spill, end := h.Spill, h.added-uint64(len(h.Events))
+	time.AfterFunc(trimGrace, func() { spill.dropBefore(end) })
+}
+
+func (h *History) keepInSpill(dropped []Event, bytes uint64) {
 	share := max(float64(len(dropped))/float64(h.MaxEvents), float64(bytes+1)/float64(h.MaxBytes))
 	h.Spill.keep(run{first: h.added - uint64(len(h.Events)+len(dropped)), events: slices.Clip(dropped), weight: min(share, 1)})
 }

@@ -34,6 +34,7 @@ PATH=$PWD/bin:$PATH
 test "$({{doc $page "copycat get"}})" = blue
 {{doc "docs/reference/cli-data.md" "copycat get"}} | grep '"revision":1,'
 {{doc "docs/reference/cli-data.md" "copycat put"}}
+{{doc "docs/reference/cli-data.md" "copycat compact"}}
 
 {{/* The guide's first node needs the default ports next. */}}
 {{doc $page "kill $demo"}}
