@@ -13,6 +13,7 @@ var (
 	// ErrNoSnapshot: no subscriber could produce a snapshot. The text gives each subscriber's reason.
 	ErrNoSnapshot = fault.ErrNoSnapshot
 	// ErrReplicaAway: the snapshot exists, but the nodes that the text names lack it. The other replicas have it.
+	// The Compact of a map or a sharded store also names the nodes that keep their older snapshot or log.
 	ErrReplicaAway = fault.ErrReplicaAway
 )
 

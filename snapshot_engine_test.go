@@ -21,7 +21,7 @@ func (c virtualCluster) takeSnapshot(ctx context.Context, node int) error {
 	locate := func(context.Context) ([]id.Node, error) {
 		return []id.Node{c.Nodes[0].ID, c.Nodes[1].ID, c.Nodes[2].ID}, nil
 	}
-	_, _, err := c.Nodes[node].Host.TakeSnapshot(ctx, c.id, 0, locate, func(string) {})
+	_, _, err := c.Nodes[node].Host.TakeSnapshot(ctx, c.id, 0, false, locate, func(string) {})
 	return err
 }
 

@@ -14,14 +14,16 @@ import (
 
 // TakeSnapshot is copycat.TakeSnapshot for one Raft group. It needs no replica on this node.
 //
-// The snapshot must cover so many commits, or all before the call if that is 0. locate is called when no replica has
-// answered. It returns nodes that may have one, or an error that ends the call. progress is told what the call begins
-// to wait for. Once a replica has answered, the group and the commits to cover are returned even with an error.
+// The snapshot must cover so many commits, or all before the call if that is 0. With dropOlder, the replicas also drop
+// the snapshots and the log before it. locate is called when no replica has answered. It returns nodes that may have
+// one, or an error that ends the call. progress is told what the call begins to wait for. Once a replica has answered,
+// the group and the commits to cover are returned even with an error.
 func (h *Host) TakeSnapshot(
-	ctx context.Context, s id.Structure, commits uint64, locate func(context.Context) ([]id.Node, error), progress func(stage string),
+	ctx context.Context, s id.Structure, commits uint64, dropOlder bool, locate func(context.Context) ([]id.Node, error), progress func(stage string),
 ) (id.Group, uint64, error) {
 	goal, err := takesnapshot.Take(ctx, h.env, takesnapshot.Call{
-		Structure: s, Commits: commits, Locate: locate, Progress: progress, IsOpening: func() bool { return h.subscribers.isOpening(s) },
+		Structure: s, Commits: commits, DropOlder: dropOlder, Locate: locate, Progress: progress,
+		IsOpening: func() bool { return h.subscribers.isOpening(s) },
 	})
 	return goal.Group, goal.Commits, err
 }
@@ -48,7 +50,7 @@ func (srv rpcServer) serveTakeSnapshot(ctx context.Context, request []byte) (_ w
 		return nil, err
 	}
 	var g *replica.Replica
-	if req.Session == 0 { // the caller may not know the incarnation yet
+	if req.Session == 0 && req.DropThrough == 0 { // the caller may not know the incarnation yet
 		g, err = srv.host.registry.groupOrWhy(s)
 	} else {
 		g, err = srv.replicaAsked(request, &req)

@@ -28,7 +28,7 @@ type groupSnapshot struct {
 func (l *Service) TakeSnapshot(ctx context.Context, req nodestatus.SnapshotRequest, progress func(stage string)) ([]nodestatus.SnapshotGoal, error) {
 	ctx, cancel := l.Node.Within(ctx)
 	defer cancel()
-	first := l.snapshotGroup(ctx, req.Structure, req.Goals, progress)
+	first := l.snapshotGroup(ctx, req.Structure, req, progress)
 	// The shards of a store get their snapshots even if its map lacks a subscriber or a replica.
 	if first.err != nil && !errors.Is(first.err, fault.ErrNoSnapshot) && !errors.Is(first.err, fault.ErrReplicaAway) {
 		return nil, l.Node.Explain(first.err)
@@ -37,12 +37,12 @@ func (l *Service) TakeSnapshot(ctx context.Context, req nodestatus.SnapshotReque
 	if err != nil {
 		return nil, l.Node.Explain(errors.Join(first.err, fmt.Errorf("look for shards: %w", err)))
 	}
-	goals, err := summarize(append([]groupSnapshot{first}, l.snapshotShards(ctx, shards, req.Goals, progress)...))
+	goals, err := summarize(append([]groupSnapshot{first}, l.snapshotShards(ctx, shards, req, progress)...))
 	return goals, l.Node.Explain(err)
 }
 
 // snapshotShards continues after a failure, so that every replica that can get its snapshot does.
-func (l *Service) snapshotShards(ctx context.Context, shards []catalog.Record, goals []nodestatus.SnapshotGoal, progress func(string)) []groupSnapshot {
+func (l *Service) snapshotShards(ctx context.Context, shards []catalog.Record, req nodestatus.SnapshotRequest, progress func(string)) []groupSnapshot {
 	var (
 		tasks    errgroup.Group
 		mu       iolock.Mutex // guards finished, and is held across progress
@@ -52,7 +52,7 @@ func (l *Service) snapshotShards(ctx context.Context, shards []catalog.Record, g
 	results := make([]groupSnapshot, len(shards))
 	for i, shard := range shards {
 		tasks.Go(func() error {
-			results[i] = l.snapshotGroup(ctx, shard.Structure, goals, func(string) {})
+			results[i] = l.snapshotGroup(ctx, shard.Structure, req, func(string) {})
 			mu.Lock()
 			defer mu.Unlock()
 			finished++
@@ -64,7 +64,7 @@ func (l *Service) snapshotShards(ctx context.Context, shards []catalog.Record, g
 	return results
 }
 
-func (l *Service) snapshotGroup(ctx context.Context, s id.Structure, goals []nodestatus.SnapshotGoal, progress func(string)) groupSnapshot {
+func (l *Service) snapshotGroup(ctx context.Context, s id.Structure, req nodestatus.SnapshotRequest, progress func(string)) groupSnapshot {
 	locate := func(ctx context.Context) ([]id.Node, error) {
 		ctx, cancel := context.WithTimeout(ctx, shardset.LookupTimeout)
 		defer cancel()
@@ -75,10 +75,10 @@ func (l *Service) snapshotGroup(ctx context.Context, s id.Structure, goals []nod
 		return record.Nodes(), err
 	}
 	var commits uint64
-	if i := slices.IndexFunc(goals, func(g nodestatus.SnapshotGoal) bool { return g.Structure == s }); i >= 0 {
-		commits = goals[i].Commits
+	if i := slices.IndexFunc(req.Goals, func(g nodestatus.SnapshotGoal) bool { return g.Structure == s }); i >= 0 {
+		commits = req.Goals[i].Commits
 	}
-	group, commits, err := l.Host.TakeSnapshot(ctx, s, commits, locate, progress)
+	group, commits, err := l.Host.TakeSnapshot(ctx, s, commits, req.DropOlder, locate, progress)
 	return groupSnapshot{group, commits, err}
 }
 

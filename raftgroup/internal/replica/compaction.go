@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"context"
+	"fmt"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -8,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/keyholder"
 	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
@@ -126,15 +129,45 @@ func (t *timing) releaseKeys(g *Replica) {
 	if g.health.IsStalled() || !t.releasing.Take(g.now, g.host.TickInterval) {
 		return
 	}
-	active := g.state.Encryption.Active()
-	if previous := g.snaps.Previous().Index; previous != 0 && previous < active.Since {
+	if active := g.state.Encryption.Active(); g.dropThrough(active.Since) {
+		proposeOrRetry(g, grouplog.KindKeyRelease, &grouppb.ReleaseKeys{Replica: uint64(g.self), Key: uint32(active.ID)})
+	}
+}
+
+// dropThrough lets go of a snapshot before an index, and of the log through it once nobody reads that. The held
+// snapshot must cover the index. The caller repeats the call until it reports that the log is gone.
+func (g *Replica) dropThrough(index uint64) (isGone bool) {
+	if previous := g.snaps.Previous().Index; previous != 0 && previous < index {
 		g.carryOut(g.snaps.DropPrevious())
 	}
-	switch first, err := g.store.FirstIndex(); {
-	case err != nil:
-	case first > active.Since:
-		proposeOrRetry(g, grouplog.KindKeyRelease, &grouppb.ReleaseKeys{Replica: uint64(g.self), Key: uint32(active.ID)})
-	default:
+	first, err := g.store.FirstIndex()
+	if err == nil && first <= index {
 		g.compactAt(g.trimMark(g.snaps.Held().Index, first))
+	}
+	return err == nil && first > index
+}
+
+// serveDrop answers a request with DropThrough. It returns nil only when the older files are removed, so it runs
+// outside the step.
+func (g *Replica) serveDrop(ctx context.Context, req *grouppb.TakeSnapshotRequest) error {
+	through, err := Ask(ctx, g, dropQuery{req})
+	if err != nil {
+		return err
+	}
+	return g.host.Files.RemoveBefore(g.Dir(), through)
+}
+
+// dropQuery is answered with the index through which the log is gone.
+type dropQuery struct{ *grouppb.TakeSnapshotRequest }
+
+func (q dropQuery) serve(g *Replica, reply func(uint64, error)) {
+	held := g.snaps.Held()
+	switch through := min(q.DropThrough, held.Index); {
+	case !g.isRunning() || g.health.IsStalled() || held.Commits < q.Commits:
+		reply(0, fmt.Errorf("%w: the replica cannot write, or has lost the snapshot", api.ErrBusy))
+	case !g.dropThrough(through):
+		reply(0, fmt.Errorf("%w: a backup, the archive or a replica that catches up still needs its log", api.ErrBusy))
+	default:
+		reply(through, nil)
 	}
 }

@@ -284,3 +284,30 @@ func (s *invitationScene) vote(index uint64, digests string) {
 		s.settle()
 	}
 }
+
+func TestDropWaitsForTheSnapshotAndForReadersOfTheLog(t *testing.T) {
+	t.Parallel()
+	s := newInvitationScene(t)
+	drop := func() error {
+		s.pass(sceneTick)
+		_, err := s.ask(grouppb.TakeSnapshotRequest{Commits: s.request.Commits, DropThrough: s.request.After})
+		return err
+	}
+	if err := drop(); !errors.Is(err, api.ErrBusy) {
+		t.Fatalf("without the snapshot: %v", err)
+	}
+	s.replica(2).Post(pinLog{1})
+	s.expectPatience(time.Second)
+	s.expectHeld(s.request.Commits)
+	if first, second := drop(), drop(); !errors.Is(first, api.ErrBusy) || !errors.Is(second, api.ErrBusy) {
+		t.Fatalf("during an export: %v, then %v", first, second)
+	}
+	s.replica(2).Post(unpinLog{1})
+	if err := drop(); !errors.Is(err, api.ErrBusy) {
+		t.Fatalf("before the compaction is durable: %v", err)
+	}
+	s.must(drop())
+	if first, err := s.replica(2).store.FirstIndex(); err != nil || first <= s.request.After {
+		t.Errorf("the log begins at %d, %v; want it after %d", first, err, s.request.After)
+	}
+}

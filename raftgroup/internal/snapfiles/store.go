@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -61,6 +62,14 @@ func (st *Store) RemoveOld(dir Dir) {
 	if err := dir.Files.retain(st.env.Snapshots, dir.LocalID); err != nil {
 		st.env.Logger.Warn("old snapshots not removed", "group", dir.Key.String(), "error", err)
 	}
+}
+
+// RemoveBefore is RemoveOld, and fails if a file from before an index has to stay.
+func (st *Store) RemoveBefore(dir Dir, index uint64) error {
+	if slices.ContainsFunc(dir.Files.keep(), func(ref snapshot.Ref) bool { return ref.Index != 0 && ref.Index < index }) {
+		return errors.New("an older snapshot is in use")
+	}
+	return dir.Files.retain(st.env.Snapshots, dir.LocalID)
 }
 
 // removeDropped precedes each new file. That may need the space of a dropped one, whose removal job may still be queued.

@@ -75,7 +75,7 @@ func (t *taking) invite(ctx context.Context, session uint64, node id.Node) error
 			return refuse(unavailable, err.Error())
 		case err != nil:
 		case t.covers(resp.Held):
-			t.checked[node] = nil
+			t.noteHolder(node)
 			return nil
 		case resp.Ended:
 			return refuse(ended, resp.Refusal)

@@ -23,24 +23,33 @@ const fetchPatience = 30 * time.Second
 
 var (
 	errUnanswered = errors.New("does not answer")
-	errNotFetched = errors.New("has not fetched it")
+	errNotFetched = errors.New("has not fetched the snapshot")
+	errCannotDrop = errors.New("runs a release that cannot drop its older snapshot and log")
 )
 
-// findHeld returns a snapshot that covers the goal and that a member holds, or nil. The holders count as checked.
+// noteHolder records that a member holds the snapshot, unless the call needs more of it.
+func (t *taking) noteHolder(node id.Node) {
+	if !t.DropOlder {
+		t.checked[node] = nil
+	}
+}
+
+// findHeld returns a snapshot that covers the goal and that a member holds, or nil. It notes the holders.
 //
 // An announcement is not enough. Its only holder may be gone, and a replica that is made to fetch a lost snapshot
 // proposes an ordinary request, which would outlast this call.
 func (t *taking) findHeld(ctx context.Context, view *grouppb.TakeSnapshotResponse) (held *grouppb.SnapshotRef) {
 	switch {
 	case t.covers(view.Held):
-		t.checked[t.informant] = nil
+		t.noteHolder(t.informant)
 		return view.Held
 	case !t.covers(view.Announced):
 		return nil
 	}
 	for _, p := range t.probeAll(ctx, slices.DeleteFunc(members(view), t.isAway), nil) {
 		if t.covers(p.held) {
-			t.checked[p.node], held = nil, cmp.Or(held, p.held)
+			t.noteHolder(p.node)
+			held = cmp.Or(held, p.held)
 		}
 	}
 	return held
@@ -54,9 +63,11 @@ func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse,
 		return true, t.explainLacking(all)
 	}
 	received, progressAt := map[id.Node]uint64{}, t.env.Clock.Now()
-	report := func() {
-		t.enter(fmt.Sprintf("waiting for %d of %d replicas to fetch the snapshot", len(waiting), len(all)))
+	task := "fetch the snapshot"
+	if t.DropOlder {
+		task += " and drop the older ones"
 	}
+	report := func() { t.enter(fmt.Sprintf("waiting for %d of %d replicas to %s", len(waiting), len(all), task)) }
 	report()
 	for pause := firstPause; ; pause = min(2*pause, maxPause) {
 		probes := t.probeAll(ctx, waiting, held)
@@ -64,17 +75,17 @@ func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse,
 		// One clock serves all members, because a member receives nothing while its neighbor fetches for their site.
 		now, limit := t.env.Clock.Now(), patience
 		for _, p := range probes {
-			if t.covers(p.held) || p.err == nil && p.fetch.Received != received[p.node] {
+			if t.isDone(p) || p.err == nil && p.fetch.Received != received[p.node] {
 				received[p.node], progressAt = p.fetch.Received, now
 			}
-			if p.fetch.Pending {
+			if p.fetch.Pending || p.keeps != nil {
 				limit = fetchPatience
 			}
 		}
 		for _, p := range probes {
-			if t.covers(p.held) {
+			if t.isDone(p) {
 				t.checked[p.node] = nil
-			} else if ended == nil && (t.isAway(p.node) || now.Sub(progressAt) >= limit) {
+			} else if isFutile := t.isAway(p.node) || errors.Is(p.keeps, errCannotDrop); ended == nil && (isFutile || now.Sub(progressAt) >= limit) {
 				t.checked[p.node] = p.cause()
 			}
 		}
@@ -96,7 +107,7 @@ func (t *taking) isChecked(node id.Node) bool {
 	return checked
 }
 
-// explainLacking names every member that lacks the snapshot, or returns nil.
+// explainLacking names every member that is not done, or returns nil.
 func (t *taking) explainLacking(members []id.Node) error {
 	var reasons []string
 	for _, node := range members {
@@ -116,10 +127,15 @@ type probe struct {
 	held  *grouppb.SnapshotRef
 	fetch grouppb.PrefetchResponse
 	err   error
+	keeps error // why a holder has not dropped its older copies
 }
+
+func (t *taking) isDone(p probe) bool { return t.covers(p.held) && p.keeps == nil }
 
 func (p probe) cause() error {
 	switch {
+	case p.keeps != nil:
+		return p.keeps
 	case isUnanswered(p.err):
 		return errUnanswered
 	case p.err != nil:
@@ -146,7 +162,7 @@ func (t *taking) probeAll(ctx context.Context, nodes []id.Node, fetch *grouppb.S
 			defer close(finished[i])
 			probes[i] = t.probe(ctx, node, fetch)
 			noteAsked()
-			for fetch != nil && !t.covers(probes[i].held) && t.env.Sleep(round, maxPause) == nil {
+			for fetch != nil && !t.isDone(probes[i]) && t.env.Sleep(round, maxPause) == nil {
 				if again := t.probe(round, node, fetch); again.err == nil {
 					probes[i] = again
 				}
@@ -172,11 +188,31 @@ func (t *taking) probe(ctx context.Context, node id.Node, fetch *grouppb.Snapsho
 	var resp grouppb.EntriesResponse
 	err := t.env.Ask(ctx, node, wire.MethodEntries, &grouppb.EntriesRequest{Structure: s, Birth: incarnation.Birth, Recovery: incarnation.Recovery}, &resp)
 	p := probe{node: node, held: resp.Snapshot, err: err}
-	if err == nil && fetch != nil && !t.covers(p.held) {
+	switch {
+	case err != nil || fetch == nil:
+	case !t.covers(p.held):
 		req := &grouppb.FetchRequest{Structure: s, Birth: incarnation.Birth, Recovery: incarnation.Recovery, Ref: fetch}
 		p.err = t.env.Ask(ctx, node, wire.MethodPrefetch, req, &p.fetch)
+	case t.DropOlder:
+		p.keeps = t.askToDrop(ctx, node, fetch.Index)
 	}
 	return p
+}
+
+// askToDrop returns nil once a holder has no snapshot before an index, and no log through it.
+func (t *taking) askToDrop(ctx context.Context, node id.Node, through uint64) error {
+	incarnation := t.goal.Group.Incarnation
+	req := &grouppb.TakeSnapshotRequest{
+		Structure: t.Structure[:], Birth: incarnation.Birth, Recovery: incarnation.Recovery, Commits: t.goal.Commits, DropThrough: through,
+	}
+	var resp grouppb.TakeSnapshotResponse
+	if err := t.env.Ask(ctx, node, wire.MethodTakeSnapshot, req, &resp); err != nil {
+		return fmt.Errorf("keeps older copies: %w", err)
+	}
+	if !resp.Dropped {
+		return errCannotDrop
+	}
+	return nil
 }
 
 // members returns the nodes of a view's members. A malformed ID becomes the zero node, which never answers.

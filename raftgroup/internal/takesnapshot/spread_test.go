@@ -33,6 +33,8 @@ type member struct {
 	hangs         bool          // likewise, and each lasts until its context ends
 	dead          bool          // likewise, and gossip knows that
 	joinsAt       time.Duration // it is no member before
+	dropsAt       time.Duration // its older log is in use until then
+	ignoresDrop   bool          // as release 0.13 does
 }
 
 // scriptedGroup is the network, gossip and clock of a call. The snapshot is announced, and no subscriber is left.
@@ -40,6 +42,7 @@ type scriptedGroup struct {
 	api.Network
 	api.Directory
 	members []member
+	drop    bool // Call.DropOlder
 	began   time.Time
 	told    sync.Map // of the nodes that were told to fetch
 }
@@ -58,7 +61,7 @@ func (g *scriptedGroup) Nodes() (live []api.Node) {
 	return live
 }
 
-func (g *scriptedGroup) Call(ctx context.Context, to id.Node, method uint16, _ []byte) ([]byte, error) {
+func (g *scriptedGroup) Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {
 	m, elapsed := g.members[to[0]-1], time.Since(g.began)
 	if m.hangs {
 		<-ctx.Done()
@@ -78,7 +81,14 @@ func (g *scriptedGroup) Call(ctx context.Context, to id.Node, method uint16, _ [
 		g.told.Store(to, true)
 		body = &grouppb.PrefetchResponse{Pending: m.pending, Received: uint64(min(elapsed, m.receivesUntil))}
 	default:
-		body = g.describe(held)
+		var asked grouppb.TakeSnapshotRequest
+		if body = g.describe(held); wire.Decode(request, &asked) != nil || asked.DropThrough == 0 || m.ignoresDrop {
+			break
+		}
+		if elapsed < m.dropsAt {
+			return grouplog.Marshal(new(wire.AnswerFor(api.ErrBusy))), nil
+		}
+		body = &grouppb.TakeSnapshotResponse{Dropped: true}
 	}
 	return grouplog.Marshal(&grouppb.Answer{Body: grouplog.Marshal(body)}), nil
 }
@@ -99,7 +109,7 @@ func (g *scriptedGroup) take(ctx context.Context) error {
 	env := hostenv.New(hostenv.Config{Node: memberNode(0), Network: g, Directory: g, Clock: g})
 	defer env.Wait()
 	defer env.Stop()
-	_, err := Take(ctx, env, Call{Structure: id.Structure{99}, Progress: func(string) {}, IsOpening: func() bool { return false }})
+	_, err := Take(ctx, env, Call{Structure: id.Structure{99}, DropOlder: g.drop, Progress: func(string) {}, IsOpening: func() bool { return false }})
 	return err
 }
 
@@ -143,6 +153,34 @@ func TestSpread(t *testing.T) {
 					}
 				}
 			})
+		})
+	}
+}
+
+func TestDropOlderNeedsEachMembersWord(t *testing.T) {
+	const s = time.Second
+	for name, test := range map[string]struct {
+		members []member
+		takes   time.Duration
+		named   int // the index of the member in the error, or -1
+	}{
+		"all drop at once":           {[]member{{}, {}}, 0, -1},
+		"one fetches first":          {[]member{{}, {holdsAt: 5 * s, dropsAt: 8 * s}}, 8 * s, -1},
+		"a backup reads the log":     {[]member{{dropsAt: 20 * s}, {}}, 20 * s, -1},
+		"the informant keeps it":     {[]member{{dropsAt: never}, {}}, fetchPatience, 0},
+		"a member runs release 0.13": {[]member{{}, {ignoresDrop: true}}, 0, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := &scriptedGroup{members: test.members, drop: true}
+			err := g.take(t.Context())
+			if took := time.Since(g.began); took < test.takes || took > test.takes+s || errors.Is(err, fault.ErrReplicaAway) != (test.named >= 0) {
+				t.Errorf("%s: got %v after %v", name, err, took)
+			}
+			for i := range test.members {
+				if isNamed := strings.Contains(fmt.Sprint(err), memberNode(i).String()); isNamed != (i == test.named) {
+					t.Errorf("%s: member %d is named: %t: %v", name, i, isNamed, err)
+				}
+			}
 		})
 	}
 }

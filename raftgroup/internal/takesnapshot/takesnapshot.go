@@ -3,6 +3,7 @@
 //  1. A replica says how many changes are committed, and who the members and subscribers are (takesnapshot.go).
 //  2. Unless a member holds a snapshot of those changes, the subscribers are invited in turn (invite.go).
 //  3. The caller waits until every member holds it, and has those fetch it that have skipped it (spread.go).
+//     With Call.DropOlder, it also has each holder drop its older snapshots and log, and waits for that.
 //
 // An ordinary snapshot request stays in the applied state until somebody serves it, perhaps the program's next version
 // or a stub. An invitation is an entry without effect, which the subscriber's own replica proposes, and which only
@@ -24,7 +25,7 @@
 // not answered.
 //
 // In step 3, the caller gives up on a node that is down, or that has not answered for 10 s. It gives up on the others
-// when none has received a byte of any snapshot for 10 s, or for 30 s if one is about to fetch.
+// when none has received a byte of any snapshot for 10 s, or for 30 s if one is about to fetch or to drop.
 package takesnapshot
 
 import (
@@ -56,6 +57,7 @@ const (
 type Call struct {
 	Structure id.Structure
 	Commits   uint64
+	DropOlder bool
 	Locate    func(context.Context) ([]id.Node, error)
 	Progress  func(stage string)
 	IsOpening func() bool // a subscription on this node still waits for its session
@@ -82,7 +84,7 @@ type taking struct {
 	hints        []id.Node
 	failingSince map[id.Node]time.Time // of the nodes whose last RPC got no answer
 	refusals     []refusal
-	checked      map[id.Node]error // members in step 3; nil: it holds the snapshot
+	checked      map[id.Node]error // members in step 3; nil: it is done
 }
 
 // Take returns when every member holds a snapshot that covers the call's changes.
