@@ -7,7 +7,7 @@
 // A change is the length of the log's extensions as a uvarint, the extensions, and the log's data.
 // A snapshot is "\x89CCFSM\n", the version byte 1, three little-endian 64-bit numbers (the index before the
 // first log, the term, and the last applied index or 0), and what the FSM persisted. Without an import the term
-// tells what the creator's FSM held: 2 for nothing, 2^40 for perhaps something, and 1 if an older build created it.
+// tells what the creator's FSM held: 2 for nothing, 2^40 for perhaps something, and 1 in a stored structure of release 0.3 or older.
 //
 // Leaders need feature level 5. Their changes begin with 2^64-1 as a uvarint. 'R' follows for a resignation, and 'C'
 // with the candidate for a claim. A candidate is its ID and its address, each after its length in 16 bits. From the first

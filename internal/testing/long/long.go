@@ -82,16 +82,6 @@ func InGate[N ~int | ~int64 | ~uint64](gate, full N) N {
 	return full
 }
 
-// Releases returns the releases from first on that a benchmark builds and runs. CI takes only the last one.
-func Releases(first string) (chosen []released.Release) {
-	for _, r := range released.Since(first) {
-		if r == released.Last() || !inCI() {
-			chosen = append(chosen, r)
-		}
-	}
-	return chosen
-}
-
 // Builds declares that a test compiles another copy of the tree: a commit, or an edited working tree if commit is empty.
 // Each copy costs about a minute, so the test fails in the gate, unless the copy is the last release.
 func Builds(t testing.TB, commit string) {

@@ -7,7 +7,6 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/testing/released"
@@ -58,24 +57,12 @@ func TestSelection(t *testing.T) {
 	}
 }
 
-func TestShareOfSeedsAndReleases(t *testing.T) {
+func TestShareOfSeeds(t *testing.T) {
 	setFlag(t, "long", "false")
-	all := released.All
-	newest := all[len(all)-1:]
-	for variable, want := range map[string]struct {
-		seeds              [3]int
-		releases, sinceTwo []released.Release
-	}{
-		"":  {[3]int{2, 2, 32}, all, all[1:]},
-		CI:  {[3]int{7, 2, 11}, newest, newest},
-		"1": {[3]int{20, 3, 32}, all, all[1:]},
-	} {
+	for variable, want := range map[string][3]int{"": {2, 2, 32}, CI: {7, 2, 11}, "1": {20, 3, 32}} {
 		t.Setenv(Variable, variable)
-		if got := [3]int{Seeds(2, 20), Seeds(2, 3), Third(32)}; got != want.seeds {
-			t.Errorf("%s=%s: %v seeds, want %v", Variable, variable, got, want.seeds)
-		}
-		if got, sinceTwo := Releases("0.1"), Releases("0.2"); !slices.Equal(got, want.releases) || !slices.Equal(sinceTwo, want.sinceTwo) {
-			t.Errorf("%s=%s: the releases are %v, and since 0.2 %v", Variable, variable, got, sinceTwo)
+		if got := [3]int{Seeds(2, 20), Seeds(2, 3), Third(32)}; got != want {
+			t.Errorf("%s=%s: %v seeds, want %v", Variable, variable, got, want)
 		}
 	}
 }
