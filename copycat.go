@@ -3,7 +3,20 @@
 // subscribers of the structure in one order and exactly once, after a majority has them on disk. Each
 // structure is a Raft group of its own, and there is no server to run.
 //
-// New users should begin with docs/guide/getting-started.md, which runs one program as one node and then as three.
+// With a config from [DefaultConfig], these lines start a node and add to a replicated counter.
+// The [package example] is the whole program.
+//
+//	cc, err := copycat.NewCopyCat(config) // without peers, a one-node cluster
+//	check(err)
+//	defer cc.Shutdown()
+//
+//	visits, err := copycat.TypedMachine[int, int, int]{
+//		Apply: func(total *int, delta int, _ copycat.Commit) int { *total += delta; return *total },
+//	}.Subscribe(ctx, cc, copycat.NamedID("visits"))
+//	check(err)
+//	total, err := visits.Propose(ctx, 1) // returns once a majority has the change on disk
+//
+// In the repository, docs/guide/getting-started.md runs one program as one node and then as three.
 //
 // # Starting a node
 //
@@ -45,6 +58,8 @@
 // Every subscriber sees the same sequence of changes, of which a prefix may be replaced by a snapshot. A
 // proposal appears in it once or never, and the proposer is told if it never will or if that is unknown.
 // docs/README.md is the index of the manual, and docs/faults.md says what each fault does.
+//
+// [package example]: https://pkg.go.dev/github.com/copycat-replication/copycat#example-package
 package copycat
 
 import (

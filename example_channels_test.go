@@ -26,7 +26,9 @@ func ExampleSubscribeToDataStructureWith() {
 			mu.Lock()
 			if change != nil {
 				text += string(change)
-			} else if snapshot, err := ch.Snapshot(); err == nil {
+			} else {
+				snapshot, err := ch.Snapshot()
+				check(err)
 				text = string(snapshot)
 			}
 			mu.Unlock()

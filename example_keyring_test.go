@@ -2,34 +2,28 @@ package copycat_test
 
 import (
 	"context"
-	"log"
-	"os"
+	"fmt"
+	"strings"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
 func ExampleParseKeyring() {
+	cc, stop := startExampleNode()
+	defer stop()
 	ctx := context.Background()
-	cc, err := copycat.NewCopyCat(copycat.DefaultConfig())
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer cc.Shutdown()
+	text := strings.Repeat("5a", 32) // a real program reads this from a file of copycat keygen
 
-	text, err := os.ReadFile("orders.keys")
-	if err != nil {
-		log.Fatal(err)
-	}
-	ring, err := copycat.ParseKeyring(string(text))
-	if err != nil {
-		log.Fatal(err)
-	}
+	ring, err := copycat.ParseKeyring(text) // the contents of orders.keys
+	check(err)
 	orders, err := kv.Open[string](ctx, cc, "orders", kv.WithKeyring(ring))
-	if err != nil {
-		log.Fatal(err)
-	}
-	if _, err := orders.Put(ctx, "4711", "paid"); err != nil {
-		log.Fatal(err)
-	}
+	check(err)
+	_, err = orders.Put(ctx, "4711", "paid")
+	check(err)
+
+	order, err := orders.Get(ctx, "4711")
+	check(err)
+	fmt.Println(order.Value)
+	// Output: paid
 }

@@ -3,7 +3,6 @@ package copycat_test
 import (
 	"context"
 	"fmt"
-	"log"
 	"os"
 	"time"
 
@@ -13,11 +12,6 @@ import (
 
 // A promotion ends the open handles with ErrRebuilt. KeepOpen opens them again, and the node keeps running.
 func ExamplePromote() {
-	check := func(err error) {
-		if err != nil {
-			log.Fatal(err)
-		}
-	}
 	ctx := context.Background()
 	dir, err := os.MkdirTemp("", "copycat-example-")
 	check(err)

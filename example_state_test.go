@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"time"
 
 	"github.com/copycat-replication/copycat"
 )
@@ -25,16 +24,12 @@ func ExampleTypedMachine() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	total, err := counter.Propose(ctx, 3)
-	if err != nil {
-		log.Fatal(err)
-	}
+	total, err := counter.Propose(ctx, 3) // returns what Apply returned
+	check(err)
 	fmt.Println("after adding:", total)
 
-	err = counter.View(ctx, copycat.BoundedStaleness(time.Second), func(total int) { fmt.Println("read:", total) })
-	if err != nil {
-		log.Fatal(err)
-	}
+	err = counter.View(ctx, copycat.Linearizable, func(total int) { fmt.Println("read:", total) })
+	check(err)
 	// Output:
 	// after adding: 3
 	// read: 3
@@ -78,20 +73,15 @@ func ExampleAtLeast() {
 	if err := errors.Join(writerErr, readerErr); err != nil {
 		log.Fatal(err)
 	}
-	if _, err := writer.Propose(ctx, "nine lives"); err != nil {
-		log.Fatal(err)
-	}
 
-	token, _ := writer.Position().MarshalText() // send it to the client, for example in a cookie
+	_, err := writer.Propose(ctx, "nine lives")
+	check(err)
+	token, err := writer.Position().MarshalText() // send it to the client, for example in a cookie
+	check(err)
 
 	var written copycat.Position // on the node that serves the client's next request
-	if err := written.UnmarshalText(token); err != nil {
-		log.Fatal(err)
-	}
-	err := reader.View(ctx, copycat.AtLeast(written), func(text string) { fmt.Println(text) })
-	if err != nil {
-		log.Fatal(err)
-	}
+	check(written.UnmarshalText(token))
+	check(reader.View(ctx, copycat.AtLeast(written), func(text string) { fmt.Println(text) }))
 	// Output: nine lives
 }
 
@@ -110,16 +100,10 @@ func ExampleFeed() {
 			return *left
 		},
 	}.Subscribe(ctx, cc, copycat.NamedID("stock"), copycat.WithFeed(low))
-	if err != nil {
-		log.Fatal(err)
-	}
+	check(err)
 	listener, err := low.Listen(ctx)
-	if err != nil {
-		log.Fatal(err)
-	}
-	if err := errors.Join(stock.Send(ctx, 10), stock.Send(ctx, -7), stock.Unsubscribe(ctx)); err != nil {
-		log.Fatal(err)
-	}
+	check(err)
+	check(errors.Join(stock.Send(ctx, 10), stock.Send(ctx, -7), stock.Unsubscribe(ctx)))
 
 	for {
 		event, err := listener.Next(ctx)

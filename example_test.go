@@ -35,6 +35,35 @@ func startExampleNode() (cc copycat.CopyCat, stop func()) {
 	}
 }
 
+// check stands for a program's error handling.
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// A replicated counter. Every program in the cluster that subscribes to "visits" shares it.
+func Example() {
+	dir, err := os.MkdirTemp("", "copycat-example-")
+	check(err)
+	defer func() { _ = os.RemoveAll(dir) }()
+	ctx, config := context.Background(), copycat.DefaultConfig()
+	config.CopyCatDataDir, config.CopyCatPort, config.GossipPort = dir, 0, 0 // free ports, for this example only
+
+	cc, err := copycat.NewCopyCat(config) // without peers, a one-node cluster
+	check(err)
+	defer cc.Shutdown()
+
+	visits, err := copycat.TypedMachine[int, int, int]{
+		Apply: func(total *int, delta int, _ copycat.Commit) int { *total += delta; return *total },
+	}.Subscribe(ctx, cc, copycat.NamedID("visits"))
+	check(err)
+	total, err := visits.Propose(ctx, 1) // returns once a majority has the change on disk
+	check(err)
+	fmt.Println(total)
+	// Output: 1
+}
+
 // The first node starts a cluster. The second joins it through the first one's gossip address.
 func ExampleNewCopyCat() {
 	dir, err := os.MkdirTemp("", "copycat-example-")

@@ -3,34 +3,26 @@ package main
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"log"
-	"log/slog"
 	"os"
 
 	"github.com/copycat-replication/copycat"
 )
 
 func main() {
-	config := copycat.DefaultConfig()
-	config.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	meow(config)
-}
-
-func meow(config *copycat.Config) {
-	cc, err := copycat.NewCopyCat(config) // without peers, a one-node cluster
-	if err != nil {
-		log.Fatal(err)
-	}
+	config := copycat.DefaultConfig() // without peers, a one-node cluster in ./copy-cat-db
+	check(config.ParseFlags(flag.CommandLine, os.Args[1:]))
+	cc, err := copycat.NewCopyCat(config)
+	check(err)
 	defer cc.Shutdown()
 
 	var text []byte // the replicated data structure
 	provider := func() ([]byte, error) { return bytes.Clone(text), nil }
 	proposeCh, commitCh, errorCh, loadSnapshot, err :=
 		cc.SubscribeToDataStructureWithStringID("01KDH2T7Y3M8QW5ZB0RX4NC6VE", provider)
-	if err != nil {
-		log.Fatal(err)
-	}
+	check(err)
 
 	proposeCh <- []byte("meow ")
 	close(proposeCh) // unsubscribes once the change is delivered
@@ -38,12 +30,19 @@ func meow(config *copycat.Config) {
 	for change := range commitCh { // every subscriber's changes, in one order
 		if change != nil {
 			text = append(text, change...)
-		} else if text, err = loadSnapshot(); err != nil { // nil: replace the state
-			log.Fatal(err)
+		} else { // nil: replace the state
+			text, err = loadSnapshot()
+			check(err)
 		}
 	}
 	for err := range errorCh {
 		log.Print(err)
 	}
 	fmt.Println(string(text))
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
 }

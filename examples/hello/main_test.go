@@ -1,11 +1,14 @@
 package main
 
 import (
+	"flag"
 	"os"
 	"testing"
 
-	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
+
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
 
 // TestEachRunAppends checks that the second run starts from what the first one stored.
 func TestEachRunAppends(t *testing.T) {
@@ -15,14 +18,14 @@ func TestEachRunAppends(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = out.Close() }()
-	stdout := os.Stdout
-	os.Stdout = out
-	defer func() { os.Stdout = stdout }()
+	stdout, args, flags := os.Stdout, os.Args, flag.CommandLine
+	defer func() { os.Stdout, os.Args, flag.CommandLine = stdout, args, flags }()
 
-	config := copycat.DefaultConfig()
-	config.CopyCatPort, config.GossipPort = 0, 0 // the manual's script runs main, in a network of its own
-	meow(config)
-	meow(config)
+	os.Stdout, os.Args = out, []string{"hello", "-port", "0", "-gossip-port", "0"}
+	for range 2 {
+		flag.CommandLine = flag.NewFlagSet("hello", flag.ContinueOnError)
+		main()
+	}
 
 	got, err := os.ReadFile("stdout")
 	if want := "meow \nmeow meow \n"; err != nil || string(got) != want {

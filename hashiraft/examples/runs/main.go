@@ -93,22 +93,29 @@ func work(ctx context.Context, leader *hashiraft.Leader, last int64, start func(
 	}
 }
 
-func main() {
-	address := flag.String("api", "localhost:8080", "the `address` that other servers see while this one leads")
+// runServer starts a node from the command line's flags, and serves until ctx ends.
+func runServer(ctx context.Context, args []string, start func(run int64)) error {
+	flags := flag.NewFlagSet("runs", flag.ExitOnError)
+	address := flags.String("api", "localhost:8080", "the `address` that other servers see while this one leads")
 	config := copycat.DefaultConfig()
-	if err := config.ParseFlags(flag.CommandLine, os.Args[1:]); err != nil {
-		log.Fatal(err)
+	if err := config.ParseFlags(flags, args); err != nil { // -host, -peers, -bootstrap-expect, -cluster-key-file
+		return err
 	}
-	if flag.NArg() > 0 {
-		log.Fatalf("unexpected argument %q", flag.Arg(0))
+	if flags.NArg() > 0 {
+		return fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	}
+	cc, err := copycat.NewCopyCatContext(ctx, config)
+	if err != nil {
+		return err
+	}
+	defer cc.Shutdown()
+	return serve(ctx, cc, *address, start)
+}
+
+func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	cc, err := copycat.NewCopyCatContext(ctx, config)
-	if err == nil {
-		err = serve(ctx, cc, *address, func(run int64) { log.Println("starting run", run) })
-		cc.Shutdown()
-	}
+	err := runServer(ctx, os.Args[1:], func(run int64) { log.Println("starting run", run) })
 	if ctx.Err() == nil {
 		log.Fatal(err)
 	}

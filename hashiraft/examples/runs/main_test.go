@@ -3,13 +3,32 @@ package main
 import (
 	"context"
 	"errors"
+	"os"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
+
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
+
+func TestRestartedServerCountsOn(t *testing.T) {
+	args := []string{"-dir", t.TempDir(), "-port", "0", "-gossip-port", "0"}
+	var runs []int64
+	for range 2 {
+		ctx, stop := context.WithCancel(t.Context())
+		err := runServer(ctx, args, func(run int64) { runs = append(runs, run); stop() })
+		if stop(); !errors.Is(err, context.Canceled) {
+			t.Fatal(err)
+		}
+	}
+	if len(runs) != 2 || runs[1] <= runs[0] {
+		t.Errorf("the runs are %v", runs)
+	}
+}
 
 func TestRunsGoOnAfterTheLeaderIsKilled(t *testing.T) {
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {

@@ -81,6 +81,7 @@ var (
 	notInAnchor  = regexp.MustCompile(`[^\pL\pN _-]`)
 	quotedSource = regexp.MustCompile("`([a-z0-9_/]+/[a-z0-9_]+\\.go)`")
 	mappedFolder = regexp.MustCompile(`(?m)^[├└]─ (\w+)/`)
+	exampleFunc  = regexp.MustCompile(`(?ms)^func Example.*?^}$`)
 	pageInSource = regexp.MustCompile(`\b(?:docs|changelog|bench/results)/[a-z/-]+\.md\b`)
 )
 
@@ -163,40 +164,80 @@ func TestOverviewMapsInternal(t *testing.T) {
 	}
 }
 
-// TestPagesAreShort exempts the benchmarks' generated tables.
+// prose returns a page's words outside its code blocks.
+func prose(text string) []string {
+	return strings.Fields(indentedBlock.ReplaceAllString(fencedBlock.ReplaceAllString(text, ""), "\n"))
+}
+
+// TestPagesAreShort counts no code, so that no page loses a sample to the limit. It exempts the benchmarks' generated tables.
 func TestPagesAreShort(t *testing.T) {
 	t.Parallel()
-	const maxWords = 2500
 	for file, text := range manual(t) {
-		if words := len(strings.Fields(text)); words > maxWords && file != "bench/results/tables.md" {
-			t.Errorf("%s has %d words, more than %d: shorten or split it", file, words, maxWords)
+		maxWords := 2500
+		if file == "README.md" {
+			maxWords = 1400
+		}
+		if words := len(prose(text)); words > maxWords && file != "bench/results/tables.md" {
+			t.Errorf("%s has %d words of prose, more than %d: shorten or split it", file, words, maxWords)
 		}
 	}
 }
 
-// TestGoBlocksAreCompiled checks that each Go block is an excerpt of an example that the tests compile.
-func TestGoBlocksAreCompiled(t *testing.T) {
-	t.Parallel()
+// testedExamples returns the unindented code of the examples, without the Example functions that go test only compiles.
+func testedExamples(t *testing.T) string {
+	t.Helper()
 	var code strings.Builder
 	for file, text := range readTree(t, ".go") {
-		if strings.HasPrefix(strings.TrimPrefix(file, "hashiraft/"), "examples/") || strings.HasPrefix(path.Base(file), "example_") {
-			code.WriteString(unindent(text))
+		if !strings.HasPrefix(strings.TrimPrefix(file, "hashiraft/"), "examples/") && !strings.HasPrefix(path.Base(file), "example_") {
+			continue
 		}
+		code.WriteString(unindent(exampleFunc.ReplaceAllStringFunc(text, func(example string) string {
+			if strings.Contains(example, "// Output:") {
+				return example
+			}
+			return ""
+		})))
 	}
-	found := 0
+	return code.String()
+}
+
+// TestGoBlocksAreCompiled checks that each Go block is an excerpt of an example that the tests compile and run.
+func TestGoBlocksAreCompiled(t *testing.T) {
+	t.Parallel()
+	code, found := testedExamples(t), 0
 	for file, text := range manual(t) {
 		for _, block := range fencedBlock.FindAllStringSubmatch(text, -1) {
 			if block[1] != "go" {
 				continue
 			}
 			found++
-			if !strings.Contains(code.String(), unindent(block[2])) {
-				t.Errorf("%s: no example contains this block:\n%s", file, block[2])
+			if !strings.Contains(code, unindent(block[2])) {
+				t.Errorf("%s: no example that runs contains this block:\n%s", file, block[2])
 			}
 		}
 	}
-	if found < 10 {
-		t.Fatalf("found only %d Go blocks", found)
+	if found < 56 {
+		t.Errorf("found only %d Go blocks", found)
+	}
+
+	comment, _, _ := strings.Cut(readFile(t, "copycat.go"), "\npackage ")
+	blocks := commentBlock.FindAllString(comment, -1)
+	if len(blocks) == 0 {
+		t.Error("the package comment has no sample")
+	}
+	for _, block := range blocks {
+		if !strings.Contains(code, unindent(commentMarker.ReplaceAllString(block, ""))) {
+			t.Errorf("copycat.go: no example that runs contains this block:\n%s", block)
+		}
+	}
+}
+
+// TestReadmeBeginsWithAWholeProgram checks that a reader can paste the first sample.
+func TestReadmeBeginsWithAWholeProgram(t *testing.T) {
+	t.Parallel()
+	_, program, _ := strings.Cut(readFile(t, "examples/hello/main.go"), "\n")
+	if _, rest, _ := strings.Cut(readFile(t, "README.md"), "```go\n"); !strings.HasPrefix(rest, program+"```") {
+		t.Error("the README's first Go block is not all of examples/hello/main.go")
 	}
 }
 
