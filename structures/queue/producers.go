@@ -33,11 +33,11 @@ func (p producers) put(ctx context.Context, cmd *queuepb.Command, isRepeated fun
 		return p.admits(calls, share{int64(calls), int64(calls) * size})
 	}
 	for {
-		if err := p.gate.enter(ctx, mayPut); err != nil {
+		if err := p.gate.Enter(ctx, mayPut); err != nil {
 			return 0, err
 		}
 		id, err := p.attempt(ctx, cmd)
-		if p.gate.leave(); !lacksCapacity(err) {
+		if p.gate.Leave(); !lacksCapacity(err) {
 			return id, err
 		}
 	}

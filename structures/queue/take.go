@@ -21,11 +21,11 @@ func (q *Queue[T]) Take(ctx context.Context) (*Delivery[T], error) {
 	q.consumers.begin()
 	defer q.consumers.end()
 	for {
-		if err := q.consumers.gate.enter(ctx, q.mayTake); err != nil {
+		if err := q.consumers.gate.Enter(ctx, q.mayTake); err != nil {
 			return nil, q.handle.Wrap("take", err)
 		}
 		g, err := q.acquire(ctx, true)
-		q.consumers.gate.leave()
+		q.consumers.gate.Leave()
 		if err == nil {
 			return q.deliver(ctx, g)
 		}

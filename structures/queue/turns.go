@@ -21,7 +21,7 @@ type turns struct {
 	line        *line        // guarded by handle
 	available   func() share // likewise
 	join, leave queuepb.Command_Op
-	gate        *gate
+	gate        *base.Gate
 
 	session atomic.Uint64 // the handle's latest; zero until it can be in the line
 	callers atomic.Int64  // calls in progress
@@ -40,7 +40,7 @@ type turns struct {
 
 // newTurns prepares a goroutine that starts when it is first needed, and ends with the handle or with close.
 func newTurns(h *base.Handle[result], l *line, available func() share, join, leave queuepb.Command_Op) *turns {
-	return &turns{handle: h, line: l, available: available, join: join, leave: leave, gate: newGate(h.Replica), wake: base.NewWakeup()}
+	return &turns{handle: h, line: l, available: available, join: join, leave: leave, gate: base.NewGate(h.Replica), wake: base.NewWakeup()}
 }
 
 func (t *turns) close() {
@@ -77,7 +77,7 @@ func (t *turns) admits(calls int, needed share) bool {
 	if !ok && available.covers(needed) {
 		if t.awaited != first {
 			t.awaited, t.since = first, time.Now()
-			time.AfterFunc(turnPatience, t.gate.recheck.Notify)
+			time.AfterFunc(turnPatience, t.gate.Recheck)
 		}
 		ok = time.Since(t.since) >= turnPatience
 	}
