@@ -69,6 +69,7 @@ func sections() []section {
 			{"discard", asDataTask(discard), "delete dead letters"},
 			{"leader", asDataTask(showLeader), "show an election's leader"},
 			{"tail", asDataTask(tailLog), "print the last events of an event log, and follow it"},
+			{"consumers", asDataTask(logConsumers), "list an event log's consumers with their lag; move or delete one"},
 		}},
 		{"for maintenance, through any running node", true, []command{
 			{"create", asTask(createStructure), "create an empty map or queue"},

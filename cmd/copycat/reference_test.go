@@ -17,7 +17,9 @@ func TestReferenceMatchesHelp(t *testing.T) {
 	noError(t, err)
 	backup, err := os.ReadFile("../../docs/reference/cli-backup.md")
 	noError(t, err)
-	page = slices.Concat(data, backup, page)
+	maintenance, err := os.ReadFile("../../docs/reference/cli-maintenance.md")
+	noError(t, err)
+	page = slices.Concat(data, maintenance, backup, page)
 	help := func(args ...string) string {
 		var out strings.Builder
 		if code := run(t.Context(), append(args, "-h"), strings.NewReader(""), &out, &out); code != 0 {
@@ -49,7 +51,7 @@ func TestReferenceMatchesHelp(t *testing.T) {
 		if strings.Contains(help(command), "one JSON object per line") {
 			documented = slices.Sorted(slices.Values(append(documented, "-json", "-timeout")))
 		}
-		if at := strings.Index(string(data), "## copycat "+command+"\n"); at >= 0 && at <= strings.Index(string(data), "## copycat tail\n") {
+		if at := strings.Index(string(data), "## copycat "+command+"\n"); at >= 0 && at <= strings.Index(string(data), "## copycat consumers\n") {
 			documented = slices.Sorted(slices.Values(append(documented, "-keyring-file")))
 		}
 		if command != "serve" && slices.Contains(flags, "-tls-dir") { // the section on remote nodes lists the rest

@@ -133,3 +133,25 @@ groups:
         annotations:
           summary: "The queue {{ $labels.name }} has dead letters."
           description: Find out why the items fail, then requeue or discard them.
+      - alert: CopyCatConsumerBehind
+        expr: min by (job, name, consumer) (copycat_structure_consumer_lag_seconds) > 15 * 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The consumer {{ $labels.consumer }} of the event log {{ $labels.name }} is {{ $value | humanizeDuration }} behind."
+          description: Run the consumer, or delete it with copycat consumers. Otherwise the log fills up, or drops its events.
+      - alert: CopyCatConsumerLostEvents
+        expr: max by (job, name, consumer) (copycat_structure_consumer_lost_events) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The event log {{ $labels.name }} has dropped {{ $value }} events that {{ $labels.consumer }} had not processed."
+          description: Accept the loss with copycat consumers -move, and lengthen the retention.
+      # The rules on copycat_conditions count per node. This one names the structure.
+      - alert: CopyCatStructureCondition
+        expr: max by (job, structure, name, kind) (copycat_structure_conditions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The structure {{ or $labels.name $labels.structure }} has the condition {{ $labels.kind }}."
+          description: copycat status shows the cause and the remedy.

@@ -131,6 +131,34 @@ tests:
       - expr: count by (name) (ALERTS{alertname="CopyCatDeadLetters",alertstate="firing"})
         eval_time: 40m
         exp_samples: [{labels: '{name="bad"}', value: 1}]
+  # Node "b" is cut off, so its copy makes "ok" seem behind.
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_structure_consumer_lag_seconds{job="j",instance="a",name="audit",consumer="bad"}', values: '0+60x60'}
+      - {series: 'copycat_structure_consumer_lag_seconds{job="j",instance="a",name="audit",consumer="ok"}', values: '1x60'}
+      - {series: 'copycat_structure_consumer_lag_seconds{job="j",instance="b",name="audit",consumer="ok"}', values: '0+60x60'}
+      - {series: 'copycat_structure_consumer_lost_events{job="j",name="audit",consumer="bad"}', values: '0x20 7x40'}
+      - {series: 'copycat_structure_consumer_lost_events{job="j",name="audit",consumer="ok"}', values: '0x60'}
+    promql_expr_test:
+      - expr: count by (name, consumer) (ALERTS{alertname="CopyCatConsumerBehind",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{name="audit",consumer="bad"}', value: 1}]
+      - expr: count by (name, consumer) (ALERTS{alertname="CopyCatConsumerLostEvents",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{name="audit",consumer="bad"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'copycat_structure_conditions{job="j",instance="a",structure="S",name="bad",kind="no_quorum"}', values: '1x60'}
+      - {series: 'copycat_structure_conditions{job="j",instance="a",structure="T",name="ok",kind="no_quorum"}', values: '_x36 1x24'}
+      - {series: 'copycat_structure_has_leader{instance="a",structure="S"}', values: '0x60'}
+      - {series: 'copycat_structure_info{instance="a",structure="S",name="bad"}', values: '1x60'}
+    promql_expr_test:
+      - expr: count by (name) (ALERTS{alertname="CopyCatStructureCondition",alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{name="bad"}', value: 1}]
+      - expr: (copycat_structure_has_leader == 0) * on (instance, structure) group_left (name) copycat_structure_info
+        eval_time: 40m
+        exp_samples: [{labels: '{instance="a",structure="S",name="bad"}', value: 0}]
   - interval: 1m
     input_series:
       - {series: 'copycat_standby_lag_seconds{job="bad",instance="a"}', values: '0+60x60'}

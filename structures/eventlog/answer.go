@@ -4,17 +4,58 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
+	"github.com/copycat-replication/copycat/structures/internal/eventlogpb"
 )
 
-// answer is an inquiry.Answerer, whose cursor is the next offset.
-func (l *Log[T]) answer(ctx context.Context, req inquiry.Request, yield func(inquiry.Row) error) (_ string, err error) {
+// answer is an inquiry.Answerer.
+func (l *Log[T]) answer(ctx context.Context, req inquiry.Request, yield func(inquiry.Row) error) (string, error) {
+	switch req.Op {
+	case inquiry.Events:
+		return l.answerEvents(ctx, req, yield)
+	case inquiry.Consumers:
+		return "", l.answerConsumers(ctx, yield)
+	case inquiry.MoveConsumer:
+		return "", l.SetOffset(ctx, req.Key, req.Number)
+	case inquiry.DeleteConsumer:
+		return "", l.DeleteConsumer(ctx, req.Key)
+	}
+	return "", inquiry.ErrUnanswered
+}
+
+func (l *Log[T]) answerConsumers(ctx context.Context, yield func(inquiry.Row) error) error {
+	var rows []inquiry.Row
+	m, now := l.machine, time.Now()
+	err := l.handle.Read(ctx, nil, func() {
+		m.consumers.Ascend(func(c consumer) bool {
+			rows = append(rows, inquiry.Row{Key: c.name, Number: m.next, Consumer: new(m.describe(c, now))})
+			return true
+		})
+	})
+	for i := 0; i < len(rows) && err == nil; i++ {
+		err = yield(rows[i])
+	}
+	return err
+}
+
+// describe measures a consumer's lag, for the command and the metrics.
+func (m *machine) describe(c consumer, now time.Time) inquiry.Consumer {
+	s := inquiry.Consumer{Offset: c.offset}
+	if s.Lag, s.Lost = m.lag(c); s.Lag > 0 {
+		first := m.records.entries.at(m.records.entries.end - s.Lag)
+		s.Bytes, s.Age = m.records.sizeOfLast(s.Lag), max(0, now.Sub(first.time()))
+	}
+	s.Holds = m.policy == eventlogpb.Policy_KEEP && s.Lost == 0 && !c.dormant
+	return s
+}
+
+// answerEvents has the next offset as its cursor.
+func (l *Log[T]) answerEvents(ctx context.Context, req inquiry.Request, yield func(inquiry.Row) error) (_ string, err error) {
 	from := req.Number
 	switch {
-	case req.Op != inquiry.Events:
-		err = inquiry.ErrUnanswered
 	case req.Cursor != "":
 		from, err = strconv.ParseUint(req.Cursor, 10, 64)
 	case from == 0:

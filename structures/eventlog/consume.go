@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/structures/internal/eventlogpb"
 )
 
 // Consume calls handle for each event from the named consumer's stored offset on, in order, and waits for more.
@@ -48,6 +49,9 @@ func (l *Log[T]) Consume(ctx context.Context, name string, handle func(context.C
 func (l *Log[T]) consume(c *base.Consumer, name string, handle func(context.Context, Event[T]) error) (err error) {
 	if err := l.handle.RequireFor(c.Intake, base.V3, "Log.Consume"); err != nil {
 		return err
+	}
+	if err := l.register(c.Intake, name); err != nil {
+		return base.WithCause(err, c.Cause())
 	}
 	var from consumer
 	var oldest uint64
@@ -97,4 +101,18 @@ func (l *Log[T]) consume(c *base.Consumer, name string, handle func(context.Cont
 		return cause
 	}
 	return base.WithCause(err, cause)
+}
+
+// register stores Oldest for a consumer that has not started, if the log may keep events for it. A full log would
+// drop any other offset before it is stored, and the consumer would then hold nothing back.
+func (l *Log[T]) register(ctx context.Context, name string) error {
+	var needed bool
+	err := l.handle.View(func() {
+		stored, _ := l.machine.consumers.Get(consumer{name: name})
+		needed = stored.offset == Oldest && l.machine.mayKeep()
+	})
+	if err != nil || !needed {
+		return err
+	}
+	return l.proposeConsumer(ctx, base.V3, eventlogpb.Command_COMMIT_OFFSET, name, Oldest)
 }

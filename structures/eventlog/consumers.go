@@ -1,7 +1,6 @@
 package eventlog
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/copycat-replication/copycat"
@@ -25,7 +24,7 @@ func (l *Log[T]) SetOffset(ctx context.Context, name string, offset uint64) erro
 	return l.changeConsumer(ctx, "set offset", eventlogpb.Command_SET_OFFSET, name, offset)
 }
 
-// DeleteConsumer forgets a consumer's offset, if it has one.
+// DeleteConsumer forgets a consumer's offset, if it has one. The log then keeps no event for that consumer.
 func (l *Log[T]) DeleteConsumer(ctx context.Context, name string) error {
 	return l.changeConsumer(ctx, "delete consumer", eventlogpb.Command_DELETE_CONSUMER, name, 0)
 }
@@ -41,8 +40,13 @@ func (l *Log[T]) changeConsumer(ctx context.Context, op string, code eventlogpb.
 			return l.handle.Wrap(op, err)
 		}
 	}
-	r, err := l.handle.ProposeAs(ctx, version, &eventlogpb.Command{Op: code, Consumer: &eventlogpb.Consumer{Name: []byte(name), Offset: offset}})
-	return l.handle.Wrap(op, cmp.Or(err, r.err))
+	return l.handle.Wrap(op, l.proposeConsumer(ctx, version, code, name, offset))
+}
+
+func (l *Log[T]) proposeConsumer(ctx context.Context, version byte, code eventlogpb.Command_Op, name string, offset uint64) error {
+	cmd := eventlogpb.Command{Op: code, Consumer: &eventlogpb.Consumer{Name: []byte(name), Offset: offset}}
+	_, err := l.propose(ctx, version, cmd, l.duePolicy(code != eventlogpb.Command_DELETE_CONSUMER))
+	return err
 }
 
 // Offset returns a consumer's stored offset, or Oldest if it has none. It is linearizable by default.

@@ -7,9 +7,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/eventlogpb"
 )
@@ -19,6 +19,11 @@ type Log[T any] struct {
 	handle  *base.Handle[result]
 	machine *machine
 	values  base.Values[T]
+	hints   *hints     // the machine's
+	gate    *base.Gate // for the appends that wait
+
+	// unstoredChoice is set if the program has chosen DefaultMaxBytes, until the feature level lets the log store that.
+	unstoredChoice atomic.Bool
 }
 
 // Open opens the named log, and creates it if necessary.
@@ -29,10 +34,12 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 		return nil, fmt.Errorf("eventlog: open: %w", err)
 	}
 	l := &Log[T]{machine: newMachine(), values: values}
+	l.hints = l.machine.hints
 	if l.handle, err = base.Open(ctx, cc, o.Config, l.machine); err != nil {
 		return nil, err
 	}
-	if err := l.handle.Configure(ctx, func(ctx context.Context) error { return l.updateRetention(ctx, o.retention) }); err != nil {
+	l.gate = base.NewGate(l.handle.Replica)
+	if err := l.handle.Configure(ctx, func(ctx context.Context) error { return l.configure(ctx, o.retention) }); err != nil {
 		_ = l.Close(ctx) // finishes in the background if ctx has ended
 		return nil, l.handle.Wrap("open", err)
 	}
@@ -40,43 +47,16 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	return l, nil
 }
 
-func (l *Log[T]) propose(ctx context.Context, op string, cmd eventlogpb.Command) (offset uint64, err error) {
-	r, err := l.handle.Propose(ctx, &cmd)
-	return r.offset, l.handle.Wrap(op, cmp.Or(err, r.err))
-}
-
-// Append adds one or more events atomically, and returns the offset of the first. A batch that exceeds
-// structures.MaxCommandBytes or the log's MaxBytes is structures.ErrTooLarge.
-func (l *Log[T]) Append(ctx context.Context, values ...T) (offset uint64, err error) {
-	if len(values) == 0 {
-		return 0, l.handle.Wrap("append", fmt.Errorf("%w: no events", structures.ErrInvalid))
+// propose commits a command, together with a policy if the feature level allows that.
+func (l *Log[T]) propose(ctx context.Context, version byte, cmd eventlogpb.Command, policy eventlogpb.Policy) (offset uint64, err error) {
+	if policy != eventlogpb.Policy_UNDECIDED && l.handle.TryUpgrade(ctx, base.V6, "an event log's retention for consumers (automatic)") {
+		version, cmd.Policy = base.V6, policy
 	}
-	encoded, err := l.encode(values)
-	if err != nil {
-		return 0, l.handle.Wrap("append", err)
+	r, err := l.handle.ProposeAs(ctx, version, &cmd)
+	if err = cmp.Or(err, r.err); err == nil && cmd.Policy == eventlogpb.Policy_DROP {
+		l.unstoredChoice.Store(false)
 	}
-	return l.propose(ctx, "append", eventlogpb.Command{Op: eventlogpb.Command_APPEND, Values: encoded})
-}
-
-// encode stops as soon as the batch is known to be too large.
-func (l *Log[T]) encode(values []T) (encoded [][]byte, err error) {
-	var least, used base.Budget
-	for i, value := range values {
-		size := l.values.LeastSize(value)
-		if err := cmp.Or(base.CheckSize("value", size, structures.MaxValueBytes), least.Take("command", size)); err != nil {
-			return nil, fmt.Errorf("event %d: %w", i, err)
-		}
-	}
-	encoded = make([][]byte, len(values))
-	for i, value := range values {
-		if encoded[i], err = l.values.Encode(value); err == nil {
-			err = used.Take("command", len(encoded[i]))
-		}
-		if err != nil {
-			return nil, fmt.Errorf("event %d: %w", i, err)
-		}
-	}
-	return encoded, nil
+	return r.offset, err
 }
 
 // Status describes a log at one moment.

@@ -84,6 +84,15 @@ func ExampleLog_Consume() {
 	next, err := l.Offset(context.Background(), "billing")
 	check(err)
 	fmt.Println("billing continues at", next)
+
+	ctx = context.Background()
+	brief, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	_, err = l.Append(brief, "shipped")
+	if full, ok := errors.AsType[*eventlog.FullError](err); ok {
+		fmt.Println("nothing was appended: waiting for", full.Consumer)
+	}
+	check(err)
 	// Output:
 	// 1 placed
 	// 2 paid

@@ -30,3 +30,15 @@ func TestSnapshotsAndDigestsMatchRelease(t *testing.T) {
 	}
 	rig.Equal(t, d.Fingerprint(), "8a7d985e03bc8d2c")
 }
+
+// The fingerprint pins the snapshots and digests of format version 6: a policy, and a dormant consumer.
+func TestVersion6KeepsItsFormat(t *testing.T) {
+	d := rig.NewDriver[result](t, 1, base.NewReplica(format, newMachine()), base.NewReplica(format, newMachine()))
+	for _, cmd := range []*eventlogpb.Command{
+		appending(undecided, []byte("a"), []byte("b")), retain(Retention{MaxBytes: 100}, undecided), retain(Retention{}, undecided),
+		seek("dormant", Oldest), seek("behind", 2), appending(keep, []byte("c")), retain(Retention{}, drop),
+	} {
+		rig.Is(t, d.Apply(1, rig.Must(format.In(base.V6).Command(cmd))(t)).err, nil)
+	}
+	rig.Equal(t, d.Fingerprint(), "77a818ee874fde0d")
+}

@@ -56,6 +56,14 @@ func (rs *records) size() int64 {
 	return int64(rs.values.end-rs.values.start) + EventOverhead*int64(rs.Len())
 }
 
+// sizeOfLast is size for the newest n records.
+func (rs *records) sizeOfLast(n uint64) int64 {
+	if n == uint64(rs.Len()) {
+		return rs.size()
+	}
+	return int64(rs.values.end - rs.entries.at(rs.entries.end-n-1).valueEnd + EventOverhead*n)
+}
+
 // push adds a copy of r, whose offset must be the highest.
 func (rs *records) push(r record) {
 	rs.values.append(r.value...)

@@ -21,11 +21,14 @@ const (
 	longestAge = 100 * 365 * 24 * time.Hour
 )
 
-// Retention says when the log drops its oldest events. Consumers do not hold events back.
+// Retention says when the log drops its oldest events. A limit that is not zero drops them whether or not the
+// consumers have processed them.
 type Retention struct {
 	// MaxAge is measured in log time, and enforced once a second. It is at most 100 years. A new log has none.
 	MaxAge time.Duration
-	// MaxBytes bounds the size of all events. A new log has DefaultMaxBytes.
+	// MaxBytes bounds the size of all events. Zero means DefaultMaxBytes, at which the log drops only what every named
+	// consumer has processed, and otherwise makes Append wait. That needs feature level 6. A consumer that has already
+	// lost events holds nothing back.
 	MaxBytes int64
 }
 
@@ -55,7 +58,46 @@ func decodeRetention(r *eventlogpb.Retention) Retention {
 // SetRetention replaces both limits, for all handles, and drops the events outside them at once. A zero
 // limit becomes that of a new log.
 func (l *Log[T]) SetRetention(ctx context.Context, r Retention) error {
-	_, err := l.propose(ctx, "set retention", eventlogpb.Command{Op: eventlogpb.Command_SET_RETENTION, Retention: r.encode()})
+	var policy eventlogpb.Policy // any other limit shows by itself that it is chosen
+	switch r.MaxBytes {
+	case 0:
+		policy = eventlogpb.Policy_KEEP
+	case DefaultMaxBytes:
+		policy = eventlogpb.Policy_DROP
+	}
+	_, err := l.propose(ctx, base.V1, eventlogpb.Command{Op: eventlogpb.Command_SET_RETENTION, Retention: r.encode()}, policy)
+	if err == nil {
+		l.unstoredChoice.Store(policy == eventlogpb.Policy_DROP && !l.hasPolicy(policy))
+	}
+	return l.handle.Wrap("set retention", err)
+}
+
+// duePolicy returns the policy that the handle's next command should store, if any.
+func (l *Log[T]) duePolicy(hasConsumers bool) eventlogpb.Policy {
+	switch {
+	case l.unstoredChoice.Load():
+		return eventlogpb.Policy_DROP
+	case hasConsumers && l.hints.undecided.Load():
+		return eventlogpb.Policy_KEEP
+	}
+	return eventlogpb.Policy_UNDECIDED
+}
+
+func (l *Log[T]) hasPolicy(policy eventlogpb.Policy) (has bool) {
+	_ = l.handle.View(func() { has = l.machine.policy == policy }) // the next call reports a stopped handle
+	return has
+}
+
+// configure stores the limits of Open, and that DefaultMaxBytes is a choice if it is named.
+func (l *Log[T]) configure(ctx context.Context, named Retention) error {
+	if err := l.updateRetention(ctx, named); err != nil || named.MaxBytes != DefaultMaxBytes || l.hasPolicy(eventlogpb.Policy_DROP) {
+		return err
+	}
+	l.unstoredChoice.Store(true)
+	if !l.handle.TryUpgrade(ctx, base.V6, "a chosen Retention.MaxBytes (automatic)") {
+		return nil
+	}
+	_, err := l.propose(ctx, base.V6, eventlogpb.Command{Op: eventlogpb.Command_UPDATE_RETENTION, Named: &eventlogpb.Retention{}}, eventlogpb.Policy_DROP)
 	return err
 }
 
@@ -102,6 +144,12 @@ func (m *machine) applyRetention(now time.Time, cmd *eventlogpb.Command) result 
 	}
 	if err := r.check(); err != nil {
 		return result{err: err}
+	}
+	switch {
+	case cmd.Policy != eventlogpb.Policy_UNDECIDED:
+		m.policy = cmd.Policy
+	case m.policy == eventlogpb.Policy_KEEP && r.MaxBytes != m.retention.MaxBytes:
+		m.policy = eventlogpb.Policy_DROP
 	}
 	m.retention, m.intended = r, m.intended.with(named)
 	if cmd.Named == nil {

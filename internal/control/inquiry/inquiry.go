@@ -59,6 +59,13 @@ const (
 	TrimAt   Op = "trim at"   // only through the revision in Number
 )
 
+// Operations on an event log's consumers. The name is in Key.
+const (
+	Consumers      Op = "consumers"     // each row has the log's next offset in Number
+	MoveConsumer   Op = "move consumer" // to the offset in Number
+	DeleteConsumer Op = "delete consumer"
+)
+
 // Request is one step of a data command.
 type Request struct {
 	Op     Op
@@ -76,7 +83,7 @@ type Request struct {
 
 // Writes reports whether the request changes the structure.
 func (r Request) Writes() bool {
-	return slices.Contains([]Op{Put, PutLarge, PutIf, Delete, DeleteIf, DeletePrefix, Trim, TrimAt, Break, Enqueue, Requeue, Discard}, r.Op)
+	return slices.Contains([]Op{Put, PutLarge, PutIf, Delete, DeleteIf, DeletePrefix, Trim, TrimAt, Break, Enqueue, Requeue, Discard, MoveConsumer, DeleteConsumer}, r.Op)
 }
 
 func (r Request) waits() bool { return r.Follow && r.Cursor != "" }
@@ -94,6 +101,7 @@ type Row struct {
 	Attempts   int       // of a dead letter
 	Claim      *Claim    // its label is the Value
 	Queue      *Queue
+	Consumer   *Consumer
 }
 
 // Claim is a holder of a lock, or a waiter.
@@ -112,6 +120,16 @@ type Queue struct {
 	Bytes    int64 `json:"bytes"`
 	Capacity int   `json:"capacity"`
 	MaxBytes int64 `json:"max_bytes"`
+}
+
+// Consumer is how far a consumer is behind its event log.
+type Consumer struct {
+	Offset uint64        `json:"offset"`
+	Lag    uint64        `json:"lag"`    // retained events that it has not processed
+	Bytes  int64         `json:"bytes"`  // of those
+	Age    time.Duration `json:"age_ns"` // of the first of them
+	Lost   uint64        `json:"lost"`   // dropped events that it has not processed
+	Holds  bool          `json:"holds"`  // a full log waits for it
 }
 
 // Answerer passes the results of a request to yield, and returns the first error of that. A cursor that is not

@@ -95,6 +95,7 @@ const (
 	ProviderFailed         = "provider_failed"
 	CopyIncomplete         = "copy_incomplete"
 	SlowConsumer           = "slow_consumer"
+	ConsumerBehind         = "consumer_behind"
 	UnreadErrors           = "unread_errors"
 	SnapshotLoop           = "snapshot_loop"
 	ReadDelayTooShort      = "read_delay_too_short"

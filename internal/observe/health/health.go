@@ -94,6 +94,7 @@ type Facts struct {
 	Obstacles    api.SubscriptionObstacles
 	FrozenReads  map[id.Structure]error // why the subscriptions ended that are still read
 	StuckKeepers map[id.Structure]error // why they cannot reopen
+	Backlogs     map[id.Structure]error // of the event logs whose consumer is far behind
 	Holders      map[id.Structure]int   // live ones, for Obstacles.NoReplica
 }
 
@@ -130,6 +131,7 @@ func (f *Facts) Conditions() []Condition {
 		f.subscriptionConditions(),
 		f.frozenConditions(),
 		f.keeperConditions(),
+		f.backlogConditions(),
 		f.readDelayConditions(),
 		f.divergenceConditions(),
 	)

@@ -16,7 +16,8 @@ type Monitor struct {
 
 	Rotations Rotations
 	Frozen    FrozenReads
-	Keepers   StuckKeepers
+	Keepers   Faults // whose reopening takes long
+	Backlogs  Faults // event logs
 
 	facts      func() (f *Facts, current bool)
 	tracker    conditionTracker
@@ -40,7 +41,7 @@ func (m *Monitor) Observe() []Condition {
 	return m.tracker.observe(time.Now(), func() ([]Condition, bool) {
 		f, current := m.facts()
 		m.Rotations.addTo(f)
-		f.StuckKeepers = m.Keepers.causes()
+		f.StuckKeepers, f.Backlogs = m.Keepers.causes(), m.Backlogs.causes()
 		return m.complete(f).Conditions(), current
 	})
 }

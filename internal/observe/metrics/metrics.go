@@ -43,8 +43,9 @@ type Sources struct {
 	Nodes      []gossip.Node // including the lost ones that gossip has forgotten
 	Pair       sites.Pair
 	Conditions []health.Condition
-	Expiry     time.Time // of the first certificate
-	LastBackup int64     // Unix seconds
+	NameOf     func(ulid string) string // of a structure; empty if it has none
+	Expiry     time.Time                // of the first certificate
+	LastBackup int64                    // Unix seconds
 	Archive    archiving.Status
 	DiskFree   uint64 // bytes, as last measured
 	DiskSize   uint64 // zero: neither is known
@@ -55,7 +56,7 @@ func (m *Meters) Write(w io.Writer, s Sources) error {
 	groups, nodes := s.Host.Statuses(), s.Nodes
 	shown := subscribed(groups)
 	var families []exposition.Family
-	for _, one := range slices.Concat(m.metrics(s, groups), voterMetrics(groups, nodes), m.dataCenters.metrics(nodes, s.Transport), conditionMetrics(s.Conditions), m.Contents.metrics()) {
+	for _, one := range slices.Concat(m.metrics(s, groups), voterMetrics(groups, nodes), m.dataCenters.metrics(nodes, s.Transport), conditionMetrics(s.Conditions), m.Contents.metrics(), nameMetrics(shown, s)) {
 		families = append(families, one.family(shown))
 	}
 	return exposition.Write(w, families)
@@ -105,7 +106,7 @@ func conditionMetrics(conditions []health.Condition) []metric {
 	}
 	return []metric{
 		{name: "conditions", help: "Health conditions of this node, by kind and severity.", labels: []string{"kind", "severity"}, series: series},
-		{name: "critical_conditions", help: "Critical health conditions of this node: 0 is healthy.", value: float64(len(health.Critical(conditions)))},
+		{name: "critical_conditions", help: "Critical health conditions of this node: 0 is healthy.", value: float64(len(health.Critical(slices.Clone(conditions))))},
 	}
 }
 

@@ -21,6 +21,7 @@ var ungated = map[string]string{
 	"structures/eventlog.changeConsumer": "only for CommitOffset, which the program calls",
 	"structures/queue.versionOf":         "only for PutOnce, which the program calls",
 	"structures/eventlog.consume":        "the program calls Consume",
+	"structures/eventlog.register":       "only for Consume, which the program calls",
 	"structures/eventlog.store":          "only for Consume, which the program calls",
 	"structures/kv.round":                "only after raise has passed the gate",
 	"structures/kv.renew":                "only after raise has passed the gate",

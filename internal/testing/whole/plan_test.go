@@ -35,6 +35,7 @@ var workloads = []workload{
 	{name: "group", begin: groupWorkload, recreatable: true},
 	{name: "queue", begin: queueWorkload},
 	{name: "log", begin: eventLogWorkload},
+	{name: "backlog", begin: backlogWorkload},
 	{name: "value", begin: valueWorkload},
 	{name: "counter", begin: counterWorkload},
 	{name: "names", begin: namesWorkload},

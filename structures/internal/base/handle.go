@@ -30,6 +30,7 @@ type handle struct {
 	required     atomic.Uint32             // a feature level that the structure is known to have
 	blockedUntil atomic.Pointer[time.Time] // TryUpgrade raises nothing before this time
 	contents     *metrics.Contents         // that list it, or nil
+	endBacklog   func()                    // withdraws it from the conditions, or is nil
 }
 
 // Open subscribes an empty machine to the named structure, which it creates if the name is new, and waits
