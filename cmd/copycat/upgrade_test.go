@@ -13,7 +13,7 @@ func TestUpgradeOfANewCluster(t *testing.T) {
 	expectCommand(t, "", 0, "because the cluster was founded at that level", "upgrade", dir)
 	expectCommand(t, "", 2, "only one of", "upgrade", "-hold", "-finalize", dir)
 	expectCommand(t, "", 0, "The hold will keep the next one open", "upgrade", "-hold", dir)
-	expectCommand(t, "", 0, `{"open":false,"final_level":3,"rollback_level":3,"held":false,`, "upgrade", "-finalize", "-json", dir)
+	expectCommand(t, "", 0, `{"open":false,"final_level":6,"rollback_level":6,"held":false,`, "upgrade", "-finalize", "-json", dir)
 }
 
 // A restored cluster is final only as far as its structures are, so the release that wrote the backup can still run it.

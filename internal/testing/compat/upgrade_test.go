@@ -21,6 +21,7 @@ import (
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/structures/eventlog"
 	"github.com/copycat-replication/copycat/structures/kv"
 	"github.com/copycat-replication/copycat/structures/queue"
 	"github.com/copycat-replication/copycat/structures/sharded"
@@ -31,6 +32,8 @@ const (
 	build   = raftgroup.FeatureLevel
 	current = upgrade.LastGated
 	earlier = current - 1
+	// keepAliveLevel is the first level with an automatic raise that waits for the final level.
+	keepAliveLevel = 3
 	// settle is enough for a change to reach all nodes, and for their answer to do so.
 	settle = 5 * time.Second
 )
@@ -128,12 +131,22 @@ func keepAlive(t *testing.T, cc copycat.CopyCat) uint32 {
 	return s.FeatureLevel
 }
 
+// raisesLog stores the offset of a consumer, and reports whether that has raised its event log to the current level.
+func raisesLog(t *testing.T, cc copycat.CopyCat) bool {
+	l := rig.Must(eventlog.Open[int](t.Context(), cc, "l"))(t)
+	rig.Is(t, l.SetOffset(t.Context(), "c", eventlog.Oldest), nil)
+	time.Sleep(time.Second) // the status follows
+	s, _ := cc.DataStructureStatus(copycat.NamedID("l"))
+	rig.Is(t, l.Close(t.Context()), nil)
+	return s.FeatureLevel == current
+}
+
 func TestNewClusterIsFinal(t *testing.T) {
 	t.Parallel()
 	virtual.Run(t, virtual.Options{Nodes: 2}, func(t *testing.T, c *virtual.Cluster) {
 		joiner := c.Add(nil)
 		rig.Is(t, c.Start(joiner), nil)
-		rig.Equal(t, keepAlive(t, c.Node(joiner)), current)
+		rig.Equal(t, raisesLog(t, c.Node(joiner)), true)
 		rig.Equal(t, c.Node(joiner).Status().Upgrade, copycat.UpgradeStatus{FinalLevel: current})
 		rig.Is(t, copycat.FinalizeUpgrade(t.Context(), c.Node(joiner)), nil)
 		c.Stop(0)
@@ -144,7 +157,7 @@ func TestNewClusterIsFinal(t *testing.T) {
 // The program uses every feature of the earlier release, and so sets off every automatic raise.
 func TestUnchangedProgramStaysAtTheEarlierLevel(t *testing.T) {
 	long.Only(t)
-	run(t, 3, func(t *testing.T, c *cluster) {
+	runFrom(t, keepAliveLevel-1, 3, func(t *testing.T, c *cluster) {
 		ctx := t.Context()
 		c.restartAt(build, 0, 1, 2)
 		set := rig.Must(specimen.Open(ctx, c.Node(0), time.Minute))(t)
@@ -159,7 +172,7 @@ func TestUnchangedProgramStaysAtTheEarlierLevel(t *testing.T) {
 			time.Sleep(settle)
 			raised := make(map[string]bool)
 			for _, s := range c.survey(0).Structures {
-				if *s.Level > earlier {
+				if *s.Level >= keepAliveLevel {
 					raised[s.Kind] = true
 				}
 			}
@@ -184,20 +197,20 @@ func TestUnchangedProgramStaysAtTheEarlierLevel(t *testing.T) {
 }
 
 func TestNewerFeatureEndsTheRollback(t *testing.T) {
-	run(t, 1, func(t *testing.T, c *cluster) {
+	runFrom(t, keepAliveLevel-1, 1, func(t *testing.T, c *cluster) {
 		c.restartAt(build, 0)
 		q := rig.Must(queue.Open[int](t.Context(), c.Node(0), "jobs"))(t)
 		rig.Must(q.PutOnce(t.Context(), "a", 1))(t)
 		rig.Must(q.PutOnce(t.Context(), "b", 1))(t)
 		rig.Equal(t, c.logged("cause=Queue.PutOnce"), 1)
-		rig.Equal(t, keepAlive(t, c.Node(0)), earlier)
+		rig.Equal(t, keepAlive(t, c.Node(0)), keepAliveLevel-1)
 		u := c.survey(0).Upgrade
-		rig.Equal(t, u.RollbackLevel, current)
+		rig.Equal(t, u.RollbackLevel, keepAliveLevel)
 		c.expectText(u.Rollback, "newer feature in jobs")
-		c.expectFinal(earlier)
+		c.expectFinal(keepAliveLevel - 1)
 
 		c.pass(upgrade.Week)
-		rig.Equal(t, keepAlive(t, c.Node(0)), current)
+		rig.Equal(t, keepAlive(t, c.Node(0)), keepAliveLevel)
 	})
 }
 
@@ -210,7 +223,7 @@ func TestWeekBeginsWhenTheLastOlderNodeIsGone(t *testing.T) {
 		c.Crash(2)
 		time.Sleep(time.Minute)
 		c.pass(2 * upgrade.Week)
-		rig.Equal(t, keepAlive(t, c.Node(0)), earlier)
+		rig.Equal(t, raisesLog(t, c.Node(0)), false)
 		c.restartAt(build, 0, 1) // gossip forgets the node that is down
 		c.expectRefusal(1, last)
 		rig.Equal(t, strings.Join(c.survey(0).Upgrade.WaitsFor, " "), last)
@@ -275,7 +288,7 @@ func TestReplacedMachinesAreAnUpgrade(t *testing.T) {
 			rig.Is(t, c.Node(i).Leave(t.Context()), nil)
 		}
 		time.Sleep(settle)
-		rig.Equal(t, keepAlive(t, c.Node(5)), earlier)
+		rig.Equal(t, raisesLog(t, c.Node(5)), false)
 		at := c.Node(3).Status().Upgrade.FinalizesAt
 		time.Sleep(time.Minute)
 		rig.Is(t, c.Start(c.Add(nil)), nil)

@@ -30,7 +30,7 @@ func TestListAfterAnUpgradeFromBeforeLists(t *testing.T) {
 	runFrom(t, beforeLists, 3, func(t *testing.T, c *cluster) {
 		c.restartAt(build, 0, 1, 2)
 		ctx, cc, plain, listed := t.Context(), c.Node(0), copycat.NamedID("plain"), copycat.NamedID("listed")
-		rig.Equal(t, cc.Status().Upgrade, copycat.UpgradeStatus{FinalLevel: beforeLists})
+		rig.Equal(t, cc.Status().Upgrade.Open, true)
 		list, noList := copycat.WithVoterDataCenters(voterList...), copycat.WithVoterDataCenters()
 
 		rig.Is(t, cc.CreateDataStructure(ctx, plain, noList), nil)

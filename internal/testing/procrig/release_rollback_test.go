@@ -177,11 +177,13 @@ func (u *upgrade) finalize(n *Node) {
 	}
 }
 
-// expectRollbackLevel takes the level of the release that founded the cluster. Nothing here uses a level above
-// the last one with an automatic raise, so no rollback needs one.
+// expectRollbackLevel takes the level of the release that founded the cluster. Levels 4 and 5 have no
+// automatic raise and nothing here uses them, so the releases of those levels are final at level 3.
 func (u *upgrade) expectRollbackLevel(n *Node, level uint32) {
 	u.t.Helper()
-	level = min(level, upgrades.LastGated)
+	if level < upgrades.LastGated {
+		level = min(level, 3)
+	}
 	if got := u.survey(n).Upgrade; got.RollbackLevel != level || got.FinalLevel != level {
 		u.t.Fatalf("%+v, want a rollback to level %d", got, level)
 	}

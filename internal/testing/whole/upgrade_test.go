@@ -49,7 +49,7 @@ func steerUpgrade(_ context.Context, c *client, round int) {
 	}
 }
 
-// checkGate checks that only PutOnce, CommitOffset and lists of data centers have raised structures, until an operator asks to finalize.
+// checkGate checks that no structure is above the earlier release's level, until an operator asks to finalize.
 func (w *world) checkGate() {
 	for _, p := range w.c.Running() {
 		status := p.Node.Status()
@@ -60,9 +60,7 @@ func (w *world) checkGate() {
 			w.fail("upgrade", "it has become final on %s: %+v", p.Name, status.Upgrade)
 		}
 		for _, s := range status.Structures {
-			byList := w.regions > 0 && s.FeatureLevel > upgrade.LastGated
-			byCall := s.ID == *copycat.NamedID("queue") || s.ID == *copycat.NamedID("log")
-			if s.FeatureLevel > status.Upgrade.FinalLevel && !byList && !byCall {
+			if s.FeatureLevel > status.Upgrade.FinalLevel {
 				w.fail("upgrade", "%q has level %d on %s, before the upgrade is final", s.Name, s.FeatureLevel, p.Name)
 			}
 		}
@@ -97,5 +95,5 @@ func (w *world) checkUpgrade() {
 func TestOpenUpgradeUnderFaults(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	run(t, fixedPlan(1, 3, 45*time.Second, "upgrade", "expiry", "store", "queue", "add-shard", "backup", "isolate", "crash"))
+	run(t, fixedPlan(1, 3, 45*time.Second, "upgrade", "expiry", "store", "queue", "log", "add-shard", "backup", "isolate", "crash"))
 }
