@@ -14,7 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 )
 
-// charterVersion is the protocol version of the first release that signs charters.
+// charterVersion is the least protocol version of a node that has signed a charter.
 const charterVersion = 4
 
 // founding tells gossip this node's part in founding a cluster.

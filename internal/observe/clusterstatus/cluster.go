@@ -98,7 +98,7 @@ type Node struct {
 }
 
 // IsDown reports whether the node answers on neither port.
-func (n Node) IsDown() bool { return n.ReasonCode.Or(n.Reason) == reason.NodeDown }
+func (n Node) IsDown() bool { return n.ReasonCode == reason.NodeDown }
 
 // Vitals are what an operator watches on each node. A node that is down reports none.
 type Vitals struct {

@@ -7,12 +7,12 @@ import (
 	"github.com/copycat-replication/copycat/internal/text/reason"
 )
 
-// A code decides whatever the text says. Without one, the wording of the releases that send none does.
-func TestCodesAndReleasedTexts(t *testing.T) {
+// A code decides whatever the text says.
+func TestCodesDecide(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]bool{
 		`{"reason": "reworded", "reason_code": "down"}`: true,
-		`{"reason": "it is stopped or cut off"}`:        true,
+		`{"reason": "it is stopped or cut off"}`:        false,
 		`{"reason": "no answer within 2s"}`:             false,
 	} {
 		var n Node
@@ -21,10 +21,9 @@ func TestCodesAndReleasedTexts(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]reason.Code{
-		`{"remedy": "reworded", "remedy_code": "promote"}`:                                                         reason.Promote,
-		`{"remedy": "start or reconnect the other site; if it is lost, take over here with copycat promote"}`:      reason.Promote,
-		`{"remedy": "start the nodes that are down, or see the other conditions; the archiver resumes by itself"}`: reason.ArchiveQuorum,
-		`{"remedy": "start or reconnect a majority of the voters"}`:                                                "",
+		`{"remedy": "reworded", "remedy_code": "promote"}`:          reason.Promote,
+		`{"remedy": "reworded", "remedy_code": "archive_quorum"}`:   reason.ArchiveQuorum,
+		`{"remedy": "start or reconnect a majority of the voters"}`: "",
 	} {
 		var c Condition
 		if err := json.Unmarshal([]byte(text), &c); err != nil || !c.Advises(want) {

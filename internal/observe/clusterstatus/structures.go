@@ -82,7 +82,7 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 		Members: append([]Member{}, view.Members...), Commits: view.Commits, Quiesced: view.Quiesced, Waits: view.Waits,
 	}
 	s.Bytes, s.NoStandby, s.VoterDataCenters = view.Bytes, view.NoStandby, view.VoterDataCenters
-	if s.Catalog && countVoters(view.Members) >= 3 && reason.CodeOf(s.Waits) == reason.TooFewNodes {
+	if s.Catalog && countVoters(view.Members) >= 3 && reason.LacksNodes(s.Waits) {
 		s.Waits = "" // the catalog asks for five voters, but three are enough
 	}
 	s.StandbyMissing = view.Paired && !m.spansSites(view.Members)

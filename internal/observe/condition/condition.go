@@ -23,7 +23,7 @@ type Condition struct {
 }
 
 // Advises reports whether the remedy is the one with a code.
-func (c Condition) Advises(code reason.Code) bool { return c.RemedyCode.Or(c.Remedy) == code }
+func (c Condition) Advises(code reason.Code) bool { return c.RemedyCode == code }
 
 // Severity says whether a condition makes the node unhealthy.
 type Severity string

@@ -36,9 +36,6 @@ func (f *Facts) linkConditions() (found []Condition) {
 		})
 	}
 	for _, u := range f.UDPFaults {
-		if f.cannotDialThisNode(u.Node) {
-			continue
-		}
 		lost, remedy := "UDP packets", udpRemedy
 		if u.LostBytes > 0 {
 			lost, remedy = fmt.Sprintf("UDP packets of %d bytes", u.LostBytes), "raise the MTU between the two nodes to at least 1280, or let IP fragments pass"
@@ -48,5 +45,5 @@ func (f *Facts) linkConditions() (found []Condition) {
 			Cause: fmt.Errorf("%w: %s are lost between this node and node %s at %s; gossip falls back to TCP", fault.ErrUnreachable, lost, u.Node, u.Address),
 		})
 	}
-	return append(found, f.blindPeerConditions()...)
+	return found
 }

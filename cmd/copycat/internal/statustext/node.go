@@ -228,7 +228,7 @@ func notesOn(g nodestatus.Structure, labels nodeLabels, causeShown bool) (notes 
 		notes = append(notes, unled(g))
 	}
 	// The catalog asks for five voters, but three are enough. Those that are down are reported as that.
-	enoughVoters := g.Catalog && voters >= 3 && reason.CodeOf(g.Waits) == reason.TooFewNodes
+	enoughVoters := g.Catalog && voters >= 3 && reason.LacksNodes(g.Waits)
 	shownWithList := len(g.VoterDataCenters) > 0
 	if g.Waits != "" && !explained && !enoughVoters && !shownWithList {
 		notes = append(notes, "waits: "+labels.shorten(g.Waits))

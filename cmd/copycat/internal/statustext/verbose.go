@@ -223,7 +223,7 @@ func unled(g nodestatus.Structure) string {
 func everyNodeVotes(g nodestatus.Structure, alive int) bool {
 	voters, dead := CountVoters(g)
 	complete := voters >= 3 && voters == alive && dead == 0
-	return g.Catalog && complete && reason.CodeOf(g.Waits) == reason.TooFewNodes
+	return g.Catalog && complete && reason.LacksNodes(g.Waits)
 }
 
 // printStructure prints what is known of a structure. alive is how many nodes are.

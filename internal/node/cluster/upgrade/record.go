@@ -73,14 +73,11 @@ const statementBytes = 11
 
 // These are the bits of the byte behind the statement, which says what a build can do apart from its feature level.
 const (
-	dialsNames      = 1
+	dialsNames      = 1 // without it, release 0.13 reports that this node cannot gossip with named nodes
 	encryptsWithKey = 2
 
 	abilities = dialsNames | encryptsWithKey // of this build
 )
-
-// DialsNames reports whether a node's build can gossip with a node that has a single port and a name.
-func DialsNames(o gossip.Node) bool { return isAble(o, dialsNames) }
 
 // EncryptsWithKey reports whether a node's build encrypts its connections if it has a key and no certificates.
 func EncryptsWithKey(o gossip.Node) bool { return isAble(o, encryptsWithKey) }
