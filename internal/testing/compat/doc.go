@@ -16,6 +16,9 @@
 // testdata/generate builds the writers against a release and produces its files. Never regenerate
 // them to make a test pass; add those of each new release.
 //
+// The first fixtures of feature level 6 come with the release that has it. Until then, the structures' own tests pin its
+// snapshots and digests, and the tests here raise the data of earlier releases to it.
+//
 // The tests of finalizing and holding an upgrade are here too. They run this build in virtual time, and have
 // it advertise an earlier feature level.
 //

@@ -88,7 +88,7 @@ func TestReleaseRollbackOfReplacedMachines(t *testing.T) {
 		u.callLevel2(nodes[2], "keep alive")
 		var raised []string
 		for _, s := range u.survey(nodes[0]).Structures {
-			if s.Level != nil && *s.Level == 3 {
+			if s.Level != nil && *s.Level >= 3 {
 				raised = append(raised, s.Name)
 			}
 		}

@@ -18,8 +18,8 @@ import (
 )
 
 // TestReleaseStructures uses every ready-made structure from each node, at each stage of an upgrade from
-// the last release. The program uses nothing new, so the whole cluster is then rolled back, even after
-// the upgrade was finalized. Snapshots are frequent, so the versions load each other's, and compare their digests.
+// the last release. The program uses nothing new, so the whole cluster is then rolled back while
+// the upgrade is open. Snapshots are frequent, so the versions load each other's, and compare their digests.
 func TestReleaseStructures(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
@@ -45,7 +45,6 @@ func TestReleaseStructures(t *testing.T) {
 	u.call(nodes[2], "grow")
 	u.backUp(nodes[2])
 	u.restart(nodes[2], "")
-	u.finalize(nodes[1])
 	u.call(nodes[1], "grow")
 	u.useFromEachNode()
 	u.expectRollbackLevel(nodes[0], released.Last().Level)
