@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
@@ -21,8 +22,12 @@ type server struct {
 }
 
 func openStore(c *client, name string) func(context.Context) (*intStore, error) {
+	window := virtual.Pick(c.r, -1, 0, second, time.Hour) // negative: the default
 	return func(ctx context.Context) (*intStore, error) {
 		options := []sharded.Option{sharded.WithShards(2), sharded.WithHistory(20_000, 8<<20), sharded.WithPlacement(c.placement()...)}
+		if window >= 0 {
+			options = append(options, sharded.WithDeduplicationWindow(window))
+		}
 		if c.ring != nil {
 			options = append(options, sharded.WithKeyring(c.ring))
 		}
@@ -41,6 +46,7 @@ func getFromStore(s *intStore, key string) func(context.Context) (sharded.Entry[
 type shards struct {
 	registers
 	confirmed table[string, bool] // the keys of putFresh; guarded by the ledger
+	keyed     []int64             // the values of those that have an idempotency key; likewise
 }
 
 func storeWorkload(w *world) (program, audit func(*client)) {
@@ -64,7 +70,9 @@ func storeWorkload(w *world) (program, audit func(*client)) {
 			inspect(c, openStore(c, name), func(s *intStore) { st.list(c, s, want) })
 		}
 	}
-	program = func(c *client) { use(c, openStore(c, "store"), register, st.putFresh, swapInStore, list, watchStore()) }
+	program = func(c *client) {
+		use(c, openStore(c, "store"), register, st.putFresh, st.repeatEarlierPut, swapInStore, list, watchStore())
+	}
 	return program, func(c *client) {
 		st.check(c)
 		inspect(c, openStore(c, "store"), func(s *intStore) { st.list(c, s, st.confirmedKeys(w)) })
@@ -102,12 +110,38 @@ func (st *shards) putFresh(c *client, s *intStore) {
 		}
 	}
 	if c.wrote(v, fmt.Sprint("store revision ", result.Revision), err); err == nil {
-		c.record(func() { st.confirmed.set(key, true) })
+		c.record(func() {
+			if st.confirmed.set(key, true); token != "" {
+				st.keyed = append(st.keyed, v)
+			}
+		})
 	} else if unknown(err) {
 		if e, err := call(c, "get "+key, getFromStore(s, key)); err == nil && e.Value == 0 {
 			c.never(v, "a later read has missed it")
 		}
 	}
+}
+
+// repeatEarlierPut repeats a put of any client, whose shard may since have moved, restarted or reached a new feature
+// level. Whatever its window, the put is still among its shard's latest.
+func (st *shards) repeatEarlierPut(c *client, s *intStore) {
+	defer c.pause(second, 2*second)
+	var keyed []int64
+	if c.record(func() { keyed = st.keyed }); len(keyed) == 0 {
+		return
+	}
+	v := virtual.Pick(c.r, keyed...)
+	key := fmt.Sprint("fresh/", v)
+	result, err := call(c, "repeat "+key, func(ctx context.Context) (sharded.Result, error) {
+		return s.Put(ctx, key, v, sharded.WithIdempotencyKey("token"))
+	})
+	if err != nil {
+		return
+	}
+	if !result.Replayed {
+		c.violated("forgotten idempotency key", "%s was put again at revision %d", key, result.Revision)
+	}
+	c.progress()
 }
 
 // swapInStore increments a key by compare-and-swap.
