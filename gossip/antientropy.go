@@ -3,6 +3,7 @@ package gossip
 import (
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/copycat-replication/copycat/id"
 )
@@ -44,6 +45,15 @@ func (d *directory) setAlive(node id.Node, incarnation uint64, now int64) error 
 	}
 	h.alive, h.lostAt = true, 0
 	return nil
+}
+
+// setNonVoting follows setAlive. A NonVoting node does not ask each of its kind what it hosts: deltas, reminders and
+// vectors tell.
+func (d *directory) setNonVoting(node id.Node, nonVoting bool) {
+	if h := d.nodes[node]; h != d.own {
+		h.nonVoting = nonVoting
+		h.answered = h.answered || nonVoting && d.own.nonVoting
+	}
 }
 
 // setDead says that a node is no live member any more, for whatever reason.
@@ -173,7 +183,7 @@ type want struct {
 // of it in turn, again after retry, and ever more rarely while nothing comes.
 // What deltas may still bring by themselves is asked for after settle.
 func (d *directory) wants(now, retry, settle int64, limit int) []want {
-	byTarget := make(map[id.Node][]version)
+	byTarget, voter := make(map[id.Node][]version), sync.OnceValue(d.nextVoter)
 	for _, h := range d.nodes {
 		switch {
 		case !h.behind(),
@@ -181,7 +191,7 @@ func (d *directory) wants(now, retry, settle int64, limit int) []want {
 			h.holeAt != 0 && now-h.holeAt < settle && (!h.alive || h.answered):
 			continue
 		}
-		target, ok := d.target(h)
+		target, ok := d.target(h, voter)
 		if !ok {
 			continue
 		}
@@ -201,8 +211,30 @@ func (d *directory) wants(now, retry, settle int64, limit int) []want {
 	return requests
 }
 
+// voterAsks is how often a NonVoting node asks voting ones in vain for the list of another, before it asks the owner.
+const voterAsks = 2
+
+// nextVoter returns the live voting nodes in turn, or nil.
+func (d *directory) nextVoter() *hosted {
+	var voters []*hosted
+	for _, h := range d.nodes {
+		if h.alive && !h.nonVoting {
+			voters = append(voters, h)
+		}
+	}
+	if len(voters) == 0 {
+		return nil
+	}
+	slices.SortFunc(voters, func(a, b *hosted) int { return a.node.Compare(b.node) })
+	d.turn++
+	return voters[d.turn%uint(len(voters))]
+}
+
 // target picks whom to ask for a list, of those who are not being asked.
-func (d *directory) target(h *hosted) (id.Node, bool) {
+func (d *directory) target(h *hosted, voter func() *hosted) (id.Node, bool) {
+	if d.own.nonVoting && h.nonVoting && h.asks < voterAsks && voter() != nil {
+		return voter().node, !d.asking[voter().node]
+	}
 	teller := d.nodes[h.teller]
 	told := teller != nil && teller != d.own && teller.alive && !d.asking[h.teller]
 	owner := h.alive && !d.asking[h.node]

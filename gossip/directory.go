@@ -36,6 +36,7 @@ type directory struct {
 	rebuilt map[id.Structure]int
 	// asking are the nodes to which a request is being sent. They get no second one.
 	asking map[id.Node]bool
+	turn   uint // see nextVoter
 }
 
 // ref is a live entry of a list.
@@ -47,7 +48,7 @@ type ref struct {
 
 func newDirectory(self id.Node, incarnation uint64, bounds limits) *directory {
 	d := &directory{self: self, limits: bounds, nodes: make(map[id.Node]*hosted), index: make(map[id.Structure][]ref), rebuilt: make(map[id.Structure]int)}
-	d.asking = make(map[id.Node]bool)
+	d.asking, d.turn = make(map[id.Node]bool), uint(self[len(self)-1])
 	d.own = &hosted{node: self, alive: true, answered: true, incarnation: incarnation}
 	d.own.current = newList(epoch{incarnation: incarnation})
 	d.nodes[self] = d.own

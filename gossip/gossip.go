@@ -42,6 +42,9 @@ type Gossip struct {
 	// for seconds.
 	staying chan struct{}
 
+	appeals  chan struct{} // one for each node that is being asked whether it is dead
+	departed atomic.Bool   // this node's hello is a farewell
+
 	rekeying sync.Mutex // orders changes of keys
 
 	promised   atomic.Pointer[promise]   // nil: that of the configuration
@@ -82,7 +85,9 @@ type member struct {
 	address  netip.AddrPort
 	alive    bool
 	since    time.Time
-	list     uint64 // the memberlist that told of it last
+	list     uint64    // the memberlist that told of it last
+	departed bool      // its process has said farewell, which later events about that process do not undo
+	silentAt time.Time // when it last failed to answer Responds; zero: it has answered since
 }
 
 // places are where a member may be found, as host:port: its address, and the name that
@@ -197,7 +202,7 @@ func (g *Gossip) helloWith(s stance) []byte {
 	g.tracker.mu.RLock()
 	vector := g.tracker.directory.vector()
 	g.tracker.mu.RUnlock()
-	return encodeHello(hello{sender{g.cluster(), g.config.Node}, g.incarnation(), vector, g.instance, s})
+	return encodeHello(hello{sender{g.cluster(), g.config.Node}, g.incarnation(), vector, g.instance, s, g.departed.Load()})
 }
 
 // Addr returns the host and the port at which others reach this node's gossip:
@@ -356,9 +361,18 @@ func (g *Gossip) Stats() Stats {
 
 // SetLeaving has this node say that it is about to leave in order (Node.Left),
 // while it goes on to take part in everything; false takes that back. It waits
-// for at most a second until a packet takes the word.
+// for at most a second until a packet takes the word, or a voting node has heard it from a NonVoting one.
 func (g *Gossip) SetLeaving(leaving bool) {
-	g.restate(time.Second, func(i *identity) { i.leaving = leaving || g.tracker.hasLeft() })
+	change, voters := func(i *identity) { i.leaving = leaving || g.tracker.hasLeft() }, g.confidants()
+	if len(voters) == 0 {
+		g.restate(time.Second, change)
+		return
+	}
+	g.restate(time.Nanosecond, change)
+	if g.enter() {
+		defer g.owned.Done()
+		g.tell(voters, time.Second, 0)
+	}
 }
 
 // SetDrained has a voting node say that it should neither lead nor vote for now (Node.Drained), or take that
@@ -388,9 +402,10 @@ func (g *Gossip) restate(wait time.Duration, change func(*identity)) {
 }
 
 // Leave tells the others that this node leaves in order, and returns when a
-// packet has taken the word, or ctx or a few seconds are over. After that the
-// node takes part in nothing; Close is still needed.
+// packet has taken the word or a voting node passes it on, or ctx or a few seconds are over.
+// After that the node takes part in nothing; Close is still needed.
 func (g *Gossip) Leave(ctx context.Context) error {
+	voters := g.confidants()
 	g.tracker.mu.Lock()
 	if g.tracker.closed || g.tracker.left {
 		g.tracker.mu.Unlock()
@@ -402,7 +417,12 @@ func (g *Gossip) Leave(ctx context.Context) error {
 	result := make(chan error, 1)
 	go func() {
 		defer g.leaving.Done()
-		if err := g.say(func(i *identity) { i.leaving = true }); err == nil {
+		err := g.say(func(i *identity) { i.leaving = true })
+		if len(voters) > 0 {
+			result <- g.leaveThrough(voters)
+			return
+		}
+		if err == nil {
 			g.advertise(g.timing.leave / 2)
 		}
 		g.staying <- struct{}{}

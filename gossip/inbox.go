@@ -20,6 +20,7 @@ type nodeEvent struct {
 	identity identity
 	address  netip.AddrPort
 	list     uint64 // the memberlist that says so
+	departed bool   // a farewell says so instead
 }
 
 // inbox takes what memberlist's callbacks bring to the loop. The callbacks run
@@ -61,6 +62,14 @@ func (in *inbox) putEvent(e nodeEvent) {
 	signal(in.kick)
 }
 
+// putUpheld notes a verdict whose appeal has ended.
+func (in *inbox) putUpheld(v *verdict) {
+	in.mu.Lock()
+	in.upheld = append(in.upheld, v)
+	in.mu.Unlock()
+	signal(in.kick)
+}
+
 // follow says that another memberlist counts from now on.
 func (in *inbox) follow(list uint64) {
 	in.mu.Lock()
@@ -84,6 +93,7 @@ func (in *inbox) putRefusal(who, why string) {
 type contents struct {
 	messages [][]byte
 	events   map[id.Node]nodeEvent
+	upheld   []*verdict
 	list     uint64            // the memberlist that counts
 	refusals map[string]string // who was refused by NotifyAlive or NotifyMerge, and why
 	dropped  uint64
@@ -94,7 +104,7 @@ func (in *inbox) take() contents {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	c := in.contents
-	in.messages, in.bytes, in.dropped = nil, 0, 0
+	in.messages, in.upheld, in.bytes, in.dropped = nil, nil, 0, 0
 	if len(c.events) > 0 {
 		in.events = make(map[id.Node]nodeEvent)
 	} else {

@@ -113,6 +113,7 @@ type hosted struct {
 	replacedAt        int64 // when previous was replaced; like all times here, in nanoseconds of a clock that is never set
 
 	alive       bool
+	nonVoting   bool
 	lostAt      int64  // when alive became false
 	incarnation uint64 // of the process, as membership tells
 	restartedAt int64  // when incarnation was first seen

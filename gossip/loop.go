@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -29,6 +30,7 @@ func (t *tracker) run() {
 			t.expire()
 			t.remind(time.Now())
 		}
+		t.answer()
 		t.ask()
 	}
 }
@@ -43,7 +45,12 @@ func (t *tracker) digest(c contents) {
 	}
 	for _, e := range c.events {
 		if e.list >= c.list {
-			t.takeEvent(e)
+			t.weigh(e)
+		}
+	}
+	for _, v := range c.upheld {
+		if t.held[v.node] == v {
+			t.takeEvent(v.nodeEvent)
 		}
 	}
 	moved := c.list != t.followed
@@ -52,8 +59,8 @@ func (t *tracker) digest(c contents) {
 		t.loseOthers()
 		t.contacts.wake()
 	}
-	if moved || len(c.events) > 0 {
-		t.contacts.addressesChanged()
+	if moved || len(c.events) > 0 || len(c.upheld) > 0 {
+		t.membersChanged()
 	}
 	for _, b := range c.messages {
 		if err := t.takeMessage(b); err != nil {
@@ -74,14 +81,19 @@ func (t *tracker) takeEvent(e nodeEvent) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	m, known := t.members[e.node]
-	switch {
-	case known && e.list < m.list:
+	if known && e.list < m.list {
 		return // the later one knows better, and may not say it again
+	}
+	t.release(e.node)
+	switch {
+	case known && m.departed && e.identity.incarnation <= m.identity.incarnation:
+		return
 	case e.alive:
 		if err := t.directory.setAlive(e.node, e.identity.incarnation, t.elapsed(now)); err != nil {
 			t.counters.refused.Add(1)
 			return
 		}
+		t.directory.setNonVoting(e.node, e.identity.nonVoting)
 	case known:
 		t.directory.setDead(e.node, t.elapsed(now))
 	default:
@@ -96,6 +108,10 @@ func (t *tracker) takeEvent(e nodeEvent) {
 		m.since = now
 	}
 	m.identity, m.address, m.alive, m.list = e.identity, e.address, e.alive, e.list
+	m.departed, m.silentAt = e.departed, time.Time{}
+	if m.alive && !before.alive && !m.identity.nonVoting {
+		signal(t.voterAppeared)
+	}
 	t.contacts.moved(before, *m, now)
 	t.notifyLocked()
 }
@@ -184,6 +200,10 @@ func (t *tracker) takeHello(h hello) {
 		}
 		return
 	}
+	if h.departed {
+		t.takeFarewell(h)
+		return
+	}
 	t.mu.Lock()
 	stranger := t.directory.compare(h.node, h.vector, t.elapsed(time.Now()))
 	t.mu.Unlock()
@@ -225,24 +245,42 @@ func (t *tracker) apply(u *update) outcome {
 	return out
 }
 
-// takeWant starts an answer, unless one to the same node is in flight. The peer repeats a request that is dropped.
+// request is what a peer has asked for.
+type request struct {
+	since []version
+	at    time.Time
+}
+
+// takeWant queues a request. One that is dropped costs the peer timing.retry, and a node that has just joined
+// asks before the news of it has arrived.
 func (t *tracker) takeWant(from id.Node, since []version) {
 	t.supersede(since)
-	t.mu.Lock()
-	m := t.members[from]
-	if m == nil || !m.alive || t.answering[from] {
-		t.mu.Unlock()
-		return
-	}
-	if len(t.answering) >= maxAnswering {
-		t.mu.Unlock()
+	earlier, waits := t.waiting[from]
+	if !waits && len(t.waiting) >= maxAnswering {
 		t.counters.dropped.Add(1)
 		return
 	}
-	t.answering[from] = true
-	j := job{node: from, to: m.target(from), since: since, answer: true}
-	t.mu.Unlock()
-	t.start(j)
+	since = append(since, earlier.since...)
+	slices.SortStableFunc(since, func(a, b version) int { return a.node.Compare(b.node) })
+	since = slices.CompactFunc(since, func(a, b version) bool { return a.node == b.node })
+	t.waiting[from] = request{since[:min(len(since), maxSinceEntries)], time.Now()}
+}
+
+// answer starts the answers to the live members that have none in flight.
+func (t *tracker) answer() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for from, r := range t.waiting {
+		m := t.members[from]
+		switch {
+		case time.Since(r.at) >= t.timing.retry: // the peer asks again
+			delete(t.waiting, from)
+		case m != nil && m.alive && !t.answering[from] && len(t.answering) < maxAnswering:
+			delete(t.waiting, from)
+			t.answering[from] = true
+			t.start(job{node: from, to: m.target(from), since: r.since, answer: true})
+		}
+	}
 }
 
 // ask sends the requests that are due.

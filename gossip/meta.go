@@ -10,7 +10,7 @@ import (
 )
 
 // Bounds of the texts in the metadata. With the other fields at their longest
-// they fill 496 of memberlist's 512 bytes, which panics beyond that.
+// they fill 499 of memberlist's 512 bytes, which panics beyond that.
 const (
 	maxHost     = 253 // the longest DNS name; the node's name shares this space
 	maxLocation = 64  // data center, rack, name
@@ -33,6 +33,7 @@ type identity struct {
 	name          string
 	security      security.Posture
 	upgrade       string
+	servesPods    bool // it understands envelopes (forward.go) and farewells (pods.go); release 0.13 does not
 }
 
 func (m identity) encode() ([]byte, error) {
@@ -41,7 +42,7 @@ func (m identity) encode() ([]byte, error) {
 		DataCenter: m.dataCenter, Rack: m.rack, Capacity: m.capacity, Version: m.version, Leaving: m.leaving,
 		NonVoting: m.nonVoting || m.drained, Drained: m.drained, Name: m.name,
 		KeyStage: uint32(m.security.Key), TlsStage: uint32(m.security.TLS),
-		Upgrade: []byte(m.upgrade[:min(len(m.upgrade), maxUpgrade)]),
+		Upgrade: []byte(m.upgrade[:min(len(m.upgrade), maxUpgrade)]), ServesPods: m.servesPods,
 	}
 	b := encode(&w, formatVersion)
 	if len(b) > memberlist.MetaMaxSize {
@@ -73,7 +74,7 @@ func decodeIdentity(b []byte) (identity, error) {
 		dataCenter: w.DataCenter, rack: w.Rack, capacity: w.Capacity, version: w.Version, leaving: w.Leaving,
 		nonVoting: w.NonVoting && !w.Drained, drained: w.Drained, name: w.Name,
 		security: security.Posture{Key: decodeStage(w.KeyStage), TLS: decodeStage(w.TlsStage)},
-		upgrade:  string(w.Upgrade),
+		upgrade:  string(w.Upgrade), servesPods: w.ServesPods,
 	}, nil
 }
 

@@ -28,7 +28,35 @@ const (
 	maxFramedPacket  = 2 * maxSentPacket
 	// maxInboundStreams bounds the streams of other nodes' packets, which nothing authenticates. The oldest is cut.
 	maxInboundStreams = 1024
+	// maxBriefStreams bounds a pod's sockets and dials while its envelopes get lost. memberlist's pings fall back to TCP.
+	maxBriefStreams = 8
 )
+
+// streamKind says how long an idle stream stays open.
+type streamKind uint32
+
+const (
+	briefStream   streamKind = iota // from a pod to any other
+	ringStream                      // to one of the few that forward its envelopes
+	lastingStream                   // all others
+)
+
+// outbound holds the frames for one node.
+type outbound struct {
+	queue chan []byte
+	kind  atomic.Uint32 // the most lasting streamKind that was asked for
+}
+
+func (o *outbound) idleTime(t timing) time.Duration {
+	switch streamKind(o.kind.Load()) {
+	case briefStream:
+		return t.receipt
+	case ringStream:
+		return 10 * t.receipt
+	default:
+		return t.keep
+	}
+}
 
 // packetStreams sends and receives packets over streams.
 type packetStreams struct {
@@ -38,37 +66,57 @@ type packetStreams struct {
 	work    sync.WaitGroup
 
 	mu      sync.Mutex
-	queues  map[netip.AddrPort]chan []byte // of frames; each has a goroutine
-	inbound []net.Conn                     // oldest first
+	queues  map[netip.AddrPort]*outbound // each has a goroutine
+	inbound []net.Conn                   // oldest first
 }
 
 // send queues a packet, or drops it. It does not block.
-func (p *packetStreams) send(to netip.AddrPort, packet []byte) {
+func (p *packetStreams) send(to netip.AddrPort, packet []byte, kind streamKind) {
 	if len(packet) == 0 || len(packet) > maxFramedPacket {
 		return
 	}
 	frame := append(binary.BigEndian.AppendUint16(make([]byte, 0, 4+len(packet)), uint16(len(packet))), packet...)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	queue, running := p.queues[to]
+	out, running := p.queues[to]
 	if !running {
-		if p.ctx.Err() != nil || len(p.queues) >= defaultLimits.nodes {
+		if p.ctx.Err() != nil || !p.hasRoomLocked(kind) {
 			return
 		}
-		queue = make(chan []byte, maxQueuedPackets)
-		p.queues[to] = queue
-		p.work.Go(func() { p.carry(to, queue) })
+		out = &outbound{queue: make(chan []byte, maxQueuedPackets)}
+		p.queues[to] = out
+		p.work.Go(func() { p.carry(to, out) })
 	}
+	out.kind.Store(max(out.kind.Load(), uint32(kind)))
 	select {
-	case queue <- frame:
+	case out.queue <- frame:
 	default:
 	}
 }
 
+func (p *packetStreams) hasRoomLocked(kind streamKind) bool {
+	brief := 0
+	for _, out := range p.queues {
+		if streamKind(out.kind.Load()) == briefStream {
+			brief++
+		}
+	}
+	return len(p.queues) < defaultLimits.nodes && (kind != briefStream || brief < maxBriefStreams)
+}
+
+// start runs f on a goroutine that wait waits for, unless the context has ended.
+func (p *packetStreams) start(f func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.ctx.Err() == nil {
+		p.work.Go(f)
+	}
+}
+
 // carry empties a queue, over one stream after the other. It ends when a stream has ended and nothing waits.
-func (p *packetStreams) carry(to netip.AddrPort, queue chan []byte) {
-	for more := true; more; {
-		if worked := p.stream(to, queue); !worked {
+func (p *packetStreams) carry(to netip.AddrPort, out *outbound) {
+	for queue, more := out.queue, true; more; {
+		if worked := p.stream(to, out); !worked {
 			for len(queue) > 0 { // these are stale by now
 				<-queue
 			}
@@ -86,7 +134,7 @@ func (p *packetStreams) carry(to netip.AddrPort, queue chan []byte) {
 }
 
 // stream dials a node, and writes frames until the stream breaks or is idle. It reports whether a receipt has arrived.
-func (p *packetStreams) stream(to netip.AddrPort, queue <-chan []byte) (worked bool) {
+func (p *packetStreams) stream(to netip.AddrPort, out *outbound) (worked bool) {
 	timing := p.routes.timing
 	dialing, cancel := context.WithTimeout(p.ctx, timing.contact)
 	conn, err := p.routes.Dial(vnet.WithSmallSegments(dialing, true), to.String())
@@ -105,20 +153,20 @@ func (p *packetStreams) stream(to netip.AddrPort, queue <-chan []byte) (worked b
 			}
 		}
 	}()
-	writeFrames(conn, queue, broken, timing)
+	writeFrames(conn, out, broken, timing)
 	_ = conn.Close()
 	<-broken
 	return confirmed.Load()
 }
 
 // writeFrames asks for a receipt with the first frame, and then so rarely that at most one is outstanding.
-func writeFrames(conn net.Conn, queue <-chan []byte, broken <-chan struct{}, timing timing) {
-	idle := time.NewTimer(timing.keep)
+func writeFrames(conn net.Conn, out *outbound, broken <-chan struct{}, timing timing) {
+	idle := time.NewTimer(out.idleTime(timing))
 	defer idle.Stop()
-	for asked := (time.Time{}); ; idle.Reset(timing.keep) {
+	for asked := (time.Time{}); ; idle.Reset(out.idleTime(timing)) {
 		var frame []byte
 		select {
-		case frame = <-queue:
+		case frame = <-out.queue:
 		case <-broken:
 			return
 		case <-idle.C:

@@ -24,7 +24,10 @@ func (g *Gossip) Responds(node id.Node) (responds bool) {
 		return false
 	}
 	defer g.owned.Done()
-	defer func() { g.contacts.doubt(address.String(), !responds && !other.NonVoting) }()
+	defer func() {
+		g.contacts.doubt(address.String(), !responds && !other.NonVoting)
+		g.tracker.noteSilence(node, !responds)
+	}()
 	if g.routes.Single || g.routes.isSingle(address) {
 		// Packets may have no way back, or wait in a stream that a proxy has lost. A new connection has neither fault.
 		ctx, cancel := context.WithTimeout(g.ctx, max(g.withHandshake(pingPatience), g.config.Profile.memberlist().ProbeTimeout))

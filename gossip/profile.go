@@ -34,6 +34,7 @@ type timing struct {
 	reclaim time.Duration
 	leave   time.Duration // at most, to get the word out that this node leaves
 	receipt time.Duration // for a stream of packets to confirm that it works: a round trip, with a retransmission
+	forward time.Duration // for the receipt of an envelope: half of memberlist's probe timeout
 }
 
 func (p Profile) timing() timing {
@@ -42,19 +43,19 @@ func (p Profile) timing() timing {
 		return timing{
 			tick: time.Second, retry: 10 * time.Second, settle: 2 * time.Second, remind: time.Second, remindFor: 2 * time.Minute, contact: 10 * time.Second, rejoin: 30 * time.Second, pause: 2 * time.Second,
 			keep: 30 * time.Minute, forget: 7 * 24 * time.Hour, leave: 10 * time.Second, reclaim: 2 * time.Second,
-			listen: 40 * time.Second, listenLocally: 10 * time.Second, receipt: 6 * time.Second,
+			listen: 40 * time.Second, listenLocally: 10 * time.Second, receipt: 6 * time.Second, forward: 1500 * time.Millisecond,
 		}
 	case Local:
 		return timing{
 			tick: 50 * time.Millisecond, retry: 500 * time.Millisecond, settle: 100 * time.Millisecond, remind: 200 * time.Millisecond, remindFor: 4 * time.Second, contact: 2 * time.Second, rejoin: 500 * time.Millisecond,
 			pause: 100 * time.Millisecond, keep: time.Minute, forget: time.Hour, leave: 2 * time.Second, reclaim: 100 * time.Millisecond,
-			listen: 1500 * time.Millisecond, listenLocally: 1500 * time.Millisecond, receipt: time.Second,
+			listen: 1500 * time.Millisecond, listenLocally: 1500 * time.Millisecond, receipt: time.Second, forward: 60 * time.Millisecond,
 		}
 	}
 	return timing{
 		tick: 200 * time.Millisecond, retry: 2 * time.Second, settle: 600 * time.Millisecond, remind: time.Second, remindFor: time.Minute, contact: 5 * time.Second, rejoin: 15 * time.Second, pause: time.Second,
 		keep: 10 * time.Minute, forget: 7 * 24 * time.Hour, leave: 5 * time.Second, reclaim: time.Second,
-		listen: 20 * time.Second, listenLocally: 5 * time.Second, receipt: 2 * time.Second,
+		listen: 20 * time.Second, listenLocally: 5 * time.Second, receipt: 2 * time.Second, forward: 250 * time.Millisecond,
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/memberlist"
 
@@ -52,6 +53,7 @@ type routes struct {
 	// ofNode says that a node has started gossip. For other callers two equal ports mean nothing.
 	ofNode bool
 	timing timing
+	fleet  atomic.Pointer[fleet] // nil with two ports, and until a member is known
 
 	mu      sync.Mutex
 	aliases oneport.Recent[netip.Addr, route]

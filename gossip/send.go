@@ -47,6 +47,7 @@ func (t *tracker) finish(j job) {
 	defer t.mu.Unlock()
 	if j.answer {
 		delete(t.answering, j.node)
+		signal(t.inbox.kick) // another request may wait
 	} else {
 		delete(t.directory.asking, j.node)
 	}

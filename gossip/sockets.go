@@ -54,6 +54,7 @@ type sockets struct {
 	tcp       net.Listener
 	udp       net.PacketConn // may be nil with a single port
 	streamed  *packetStreams // for nodes with a single port
+	forwarder *forwarder     // likewise
 	advertise netip.Addr
 	port      int
 	key       security.Stage // unless it is Off, what comes is screened: see screen.go
@@ -130,7 +131,9 @@ func newSockets(network Network, tcp net.Listener, udp net.PacketConn, at netip.
 	if !ok {
 		routes = newRoutes(network, LAN.timing())
 	}
-	s.streamed = &packetStreams{ctx: s.ctx, routes: routes, deliver: s.deliver, queues: make(map[netip.AddrPort]chan []byte)}
+	s.streamed = &packetStreams{ctx: s.ctx, routes: routes, queues: make(map[netip.AddrPort]*outbound)}
+	s.forwarder = newForwarder(s.streamed, s.deliver)
+	s.streamed.deliver = s.forwarder.receive
 	s.readers.Go(s.accept)
 	if udp != nil {
 		s.readers.Go(s.receive)
@@ -219,7 +222,7 @@ func (s *sockets) WriteToAddress(b []byte, a memberlist.Address) (time.Time, err
 	}
 	switch to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port()); {
 	case s.streamed.routes.isSingle(to):
-		s.streamed.send(to, b)
+		s.forwarder.send(to, b)
 	case s.udp != nil: // or else the packet is lost, and memberlist falls back to TCP
 		_, err = s.udp.WriteTo(b, net.UDPAddrFromAddrPort(to))
 	}

@@ -59,6 +59,9 @@ func Start(config Config) (*Gossip, error) {
 	g.owned.Go(g.leaveFormer)
 	g.owned.Go(g.watchUDP)
 	g.owned.Go(g.syncOverTCP)
+	if config.NonVoting {
+		g.owned.Go(g.catchUp)
+	}
 	return g, nil
 }
 
@@ -83,16 +86,16 @@ func newGossip(config Config) *Gossip {
 			config: config, timing: config.Profile.timing(), name: config.Node.String(), since: time.Now(),
 			log: slog.New(showingHandler{config.Logger.Handler(), routes}), instance: rand.Uint64() | 1, routes: routes,
 		},
-		done: make(chan struct{}), staying: make(chan struct{}, 1),
+		done: make(chan struct{}), staying: make(chan struct{}, 1), appeals: make(chan struct{}, atOnce),
 	}
 	g.udp.env = &g.env
 	g.listenAnew()
-	g.tracker = newTracker(&g.env, &g.udp)
+	g.tracker = newTracker(&g.env, &g.udp, g.appeal)
 	g.says.Store(&statement{identity: identity{
 		incarnation: config.Incarnation, transportPort: config.TransportPort, host: config.AdvertiseHost,
 		dataCenter: config.DataCenter, rack: config.Rack, capacity: config.Capacity, version: config.Version,
 		nonVoting: config.NonVoting, drained: config.Drained && !config.NonVoting, name: config.Name, security: config.Security,
-		upgrade: config.Upgrade,
+		upgrade: config.Upgrade, servesPods: true,
 	}})
 	g.conflicts.timing, g.conflicts.seen = g.timing, make(map[conflictKey]sighting)
 	g.adapter = &logAdapter{logger: g.log}

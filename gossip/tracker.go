@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -17,11 +18,17 @@ type tracker struct {
 	queue *memberlist.TransmitLimitedQueue
 	inbox *inbox
 
-	sending sync.WaitGroup // the jobs; the loop waits for them when it ends
+	appeal        func(context.Context, nodeEvent)
+	voterAppeared chan struct{} // capacity 1
+
+	sending sync.WaitGroup // the jobs and appeals; the loop waits for them when it ends
 
 	reminded   time.Time // when peers were last reminded; of the loop's goroutine
 	superseded time.Time // when the own list last superseded a foreign version; likewise
 	followed   uint64    // the memberlist whose events count; likewise
+
+	held    map[id.Node]*verdict // deaths that are not believed yet; likewise
+	waiting map[id.Node]request  // requests that cannot be answered yet; likewise
 
 	// mu guards what follows. Nothing is called under it but the directory.
 	mu        sync.RWMutex
@@ -34,9 +41,10 @@ type tracker struct {
 	closed    bool
 }
 
-func newTracker(e *env, udp *udpWatch) *tracker {
-	return &tracker{
-		env: e, udp: udp, inbox: newInbox(),
+func newTracker(e *env, udp *udpWatch, appeal func(context.Context, nodeEvent)) *tracker {
+	t := &tracker{
+		env: e, udp: udp, inbox: newInbox(), appeal: appeal, voterAppeared: make(chan struct{}, 1),
+		held: make(map[id.Node]*verdict), waiting: make(map[id.Node]request),
 		queue: &memberlist.TransmitLimitedQueue{
 			RetransmitMult: e.config.Profile.memberlist().RetransmitMult,
 			NumNodes:       func() int { return 1 + int(e.contacts.alive.Load()) },
@@ -44,6 +52,8 @@ func newTracker(e *env, udp *udpWatch) *tracker {
 		directory: newDirectory(e.config.Node, e.config.Incarnation, defaultLimits),
 		members:   make(map[id.Node]*member), changed: make(chan struct{}), answering: make(map[id.Node]bool),
 	}
+	t.directory.own.nonVoting = e.config.NonVoting
+	return t
 }
 
 func (t *tracker) hasLeft() bool {
@@ -82,6 +92,24 @@ func (t *tracker) notifyLocked() {
 	t.changes++
 	close(t.changed)
 	t.changed = make(chan struct{})
+}
+
+// member returns a copy.
+func (t *tracker) member(node id.Node) (_ member, known bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if m := t.members[node]; m != nil {
+		return *m, true
+	}
+	return member{}, false
+}
+
+// membersChanged updates what follows from the members.
+func (t *tracker) membersChanged() {
+	t.contacts.addressesChanged()
+	if t.routes.Single && !t.hasLeft() { // its last packets still need their routes
+		t.routes.fleet.Store(newFleet(t.config.Node, t.says.Load().identity, t.liveMembers(), t.contacts.salt))
+	}
 }
 
 // liveMembers returns copies.
