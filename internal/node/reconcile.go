@@ -24,7 +24,7 @@ func (n *Node) dropDeleted() {
 	defer cancel()
 	n.peers.Gossip().AwaitContact(contacting)
 	var peers []id.Node
-	for _, peer := range n.peers.Live() {
+	for _, peer := range n.peers.Contacts() {
 		peers = append(peers, peer.ID)
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, reconcileLimit)

@@ -106,6 +106,7 @@ func TestConditionsOfFacts(t *testing.T) {
 		"stopped peers": {Facts{Peers: peers, Nodes: append(peers, gossip.Node{ID: self, Alive: true}), Probes: map[id.Node]ProbeResult{a: {Err: ErrSilent}, b: {Err: ErrSilent}},
 			Groups: []*status{{Voters: map[id.Replica]id.Node{1: self, 2: a}}}}, "[critical voter_down]", fault.ErrUnderReplicated},
 		"no handshake":    {Facts{Peers: peers}, "[critical isolated]", fault.ErrUnreachable},
+		"unprobed pod":    {Facts{Config: nodeconfig.Config{NonVoting: true}, Peers: []gossip.Node{{ID: a, Alive: true, NonVoting: true}}}, "[]", nil},
 		"dead voter":      {replica(status{Voters: map[id.Replica]id.Node{1: a}}), "[critical voter_down]", fault.ErrUnderReplicated},
 		"withdrawn copy":  {Facts{GossipConflicts: []gossip.Conflict{{Kind: gossip.Withdrawn, Err: broken}}}, "[critical duplicate_node]", broken},
 		"refused copy":    {Facts{TransportConflicts: []transport.Conflict{{Kind: transport.DuplicateSelf, Err: broken}}}, "[critical duplicate_node]", gossip.ErrDuplicateNode},

@@ -18,7 +18,8 @@ const (
 	// cluster. The time is shorter than the grace period of no_catalog, which it explains.
 	dialBackPatience = 7 * time.Second
 	// dialBackPerPeer extends that in a larger one. Once the idle connections have closed, only routine probes dial
-	// this node. Each node makes one a second, in turn, and all may be in step. The other second is for slow probes.
+	// this node. A voting node makes one a second, to all peers in turn, and all may be in step.
+	// The other second is for slow probes.
 	dialBackPerPeer = 2 * time.Second
 
 	addressRemedy = "set Hostname and the advertised ports to an address at which the other nodes reach this one, " +

@@ -95,10 +95,10 @@ func TestUndialedWaitsForThePeersRoutineProbes(t *testing.T) {
 		isUndialedAfter := func(rounds int) bool {
 			for range rounds {
 				time.Sleep(time.Second)
-				m.Probe(t.Context(), peers)
+				m.Probe(t.Context(), peers[:3]) // as a NonVoting node does
 				m.CheckInbound(t.Context(), false, answers)
 			}
-			return !m.complete(&Facts{}).UndialedBy.IsZero()
+			return !m.complete(&Facts{Peers: peers}).UndialedBy.IsZero()
 		}
 		if isUndialedAfter(len(peers) + 5) {
 			t.Error("the node counts as undialed before every peer has had time to probe it")

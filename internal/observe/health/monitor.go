@@ -55,7 +55,7 @@ func (m *Monitor) Of(f *Facts) []Condition {
 
 func (m *Monitor) complete(f *Facts) *Facts {
 	f.Now, f.Probes, f.Rehearsals, f.Syncs = time.Now(), m.prober.last(), m.rehearsals.last(), m.Disk.Times()
-	f.UndialedBy = m.inbound.undialedBy(len(f.Probes))
+	f.UndialedBy = m.inbound.undialedBy(len(f.Peers))
 	return f
 }
 

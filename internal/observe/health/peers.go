@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/majority"
+	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -30,7 +31,7 @@ func (f *Facts) connectionConditions() (found []Condition) {
 	reached := false
 	var first error
 	var leaders map[id.Node]bool
-	running := slices.DeleteFunc(slices.Clone(f.Peers), func(o gossip.Node) bool { return f.Probes[o.ID].silent() })
+	running := slices.DeleteFunc(peers.ContactsAmong(f.Peers, f.Config.NonVoting), func(o gossip.Node) bool { return f.Probes[o.ID].silent() })
 	for _, peer := range running {
 		r := f.Probes[peer.ID]
 		if reached = reached || r.Reached; r.Err == nil {

@@ -185,16 +185,16 @@ func (s *Service) exchange(ctx context.Context, peer id.Node, survey bool) messa
 	return a
 }
 
-// survey returns the answers of all live nodes, this one last.
-func (s *Service) survey(ctx context.Context) []message {
-	answers := rpc.AskAll(ctx, callTimeout, s.Peers.Live(), func(ctx context.Context, peer gossip.Node) message { return s.exchange(ctx, peer.ID, true) })
+// survey returns the answers of some nodes, and then this one's.
+func (s *Service) survey(ctx context.Context, nodes []gossip.Node) []message {
+	answers := rpc.AskAll(ctx, callTimeout, nodes, func(ctx context.Context, peer gossip.Node) message { return s.exchange(ctx, peer.ID, true) })
 	return append(answers, s.answer(s.Peers.Self, message{Survey: true}))
 }
 
 // poll surveys until no answer is pending, and then returns true. If ctx ends first, it returns a pending answer.
-func (s *Service) poll(ctx context.Context, pending func(message) bool) (last message, done bool) {
+func (s *Service) poll(ctx context.Context, nodes func() []gossip.Node, pending func(message) bool) (last message, done bool) {
 	for {
-		answers := s.survey(ctx)
+		answers := s.survey(ctx, nodes())
 		i := slices.IndexFunc(answers, pending)
 		switch {
 		case ctx.Err() != nil && !last.from.IsZero(): // these calls may have been cut short
@@ -217,7 +217,7 @@ func (s *Service) AwaitSpread(ctx context.Context) (node id.Node, risk string, w
 	if len(sitesOf(s.Peers.LiveVoters())) < 2 {
 		return node, "", false
 	}
-	last, _ := s.poll(ctx, func(a message) bool { waited = waited || a.Risk != ""; return a.Risk != "" })
+	last, _ := s.poll(ctx, s.Peers.Contacts, func(a message) bool { waited = waited || a.Risk != ""; return a.Risk != "" })
 	return last.from, last.Risk, waited
 }
 
@@ -225,7 +225,7 @@ func (s *Service) AwaitSpread(ctx context.Context) (node id.Node, risk string, w
 func (s *Service) Primary(ctx context.Context) (string, error) {
 	unknown := func(message) bool { return s.learn(statement{}).Index == 0 } // as on a node that has just started
 	if !s.readCatalog() || unknown(message{}) {
-		s.poll(ctx, unknown)
+		s.poll(ctx, s.Peers.Contacts, unknown)
 	}
 	if known := s.learn(statement{}); known.Index != 0 {
 		return known.Primary, nil
@@ -245,7 +245,7 @@ func (s *Service) SetPrimary(ctx context.Context, name string) error {
 	// A site that has just returned after a promotion may have committed the name in its superseded catalog.
 	superseded := func() bool { return held && own.Group.Incarnation.Less(s.learn(statement{}).Catalog) }
 	knows := func(a message) bool { return placement.SameDataCenter(a.Primary, name) }
-	last, done := s.poll(ctx, func(a message) bool {
+	last, done := s.poll(ctx, s.Peers.Live, func(a message) bool {
 		if superseded() {
 			now, _ := s.Host.GroupStatus(catalog.ID)
 			return now.Group == own.Group
@@ -281,7 +281,7 @@ func (s *Service) Record(ctx context.Context, name string) error {
 
 // Announce waits until every node that answers knows that a data center is the primary one.
 func (s *Service) Announce(ctx context.Context, name string) error {
-	last, done := s.poll(ctx, func(a message) bool { return a.err == nil && !placement.SameDataCenter(a.Primary, name) })
+	last, done := s.poll(ctx, s.Peers.Live, func(a message) bool { return a.err == nil && !placement.SameDataCenter(a.Primary, name) })
 	if !done {
 		return fmt.Errorf("node %s has %q as the primary: %w", last.from, last.Primary, ctx.Err())
 	}
