@@ -7,6 +7,7 @@ import (
 	"io"
 	"path"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -196,5 +197,40 @@ func TestCompactFailsWithoutHarm(t *testing.T) {
 		heal()
 		check(s, s.m.Close(ctx))
 		wantError(s, s.m.Compact(context.Background(), s.deletion), structures.ErrClosed)
+	})
+}
+
+func TestCompactOfABusyMapWithADistantWatcher(t *testing.T) {
+	long.Medium(t)
+	withTenants(t, func(s tenants) {
+		s.SetLatency(0, 2, 80*time.Millisecond)
+		s.SetLatency(1, 2, 80*time.Millisecond)
+		const puts = 40
+		ctx, distant := s.Context(), open[string](s, s.Node(2))
+		watch := distant.Watch(ctx, Key("busy"), s.deletion+1)
+		var tasks sync.WaitGroup
+		tasks.Go(func() { equal(s, len(take(s, watch, puts)), puts) })
+		tasks.Go(func() {
+			for range puts {
+				check(s, errorOf(s.m.Put(ctx, "busy", "")))
+			}
+		})
+		for range 3 {
+			check(s, s.m.Compact(ctx, modelrig.Must(s.m.View(ctx))(s).Revision()))
+			same(s, s.copiesOn(2), nil)
+		}
+		tasks.Wait()
+	}, WithPlacement(copycat.WithReadDelay(100*time.Millisecond)))
+}
+
+func TestCompactBesideAFullDisk(t *testing.T) {
+	long.Medium(t)
+	withTenants(t, func(s tenants) {
+		s.FillDisk(2, 0)
+		wantError(s, s.m.Compact(s.Context(), s.deletion), copycat.ErrReplicaAway)
+		same(s, append(s.copiesOn(0), s.copiesOn(1)...), nil)
+		s.FreeDisk(2)
+		check(s, s.m.Compact(s.Context(), s.deletion))
+		same(s, s.copiesOn(2), nil)
 	})
 }
