@@ -83,9 +83,18 @@ func slowestReader(g *Replica) uint64 {
 	return index
 }
 
-// trimMark is markAt that also spares what subscriptions, followers and joining replicas still read
-// of a log that begins at first.
+// trimMark is readersMark that also spares the log after the snapshots from which joining replicas start.
 func (g *Replica) trimMark(index, first uint64) *wal.Mark {
+	// A member that the snapshot lists can start from that.
+	listed := g.store.offer.GetMetadata().GetConfState()
+	if len(g.state.Intents) > 0 || slices.ContainsFunc(memberReplicas(g.state.Conf), func(r id.Replica) bool { return !grouplog.InConf(listed, uint64(r)) }) {
+		index = g.state.NeededFrom(index, g.mayKeepLog)
+	}
+	return g.readersMark(index, first)
+}
+
+// readersMark is markAt that also spares what subscriptions and followers still read of a log that begins at first.
+func (g *Replica) readersMark(index, first uint64) *wal.Mark {
 	readers := retention.Readers{First: first, Pinned: g.pinnedReaders()}
 	for _, s := range g.sessions.subs {
 		readers.Streaming = append(readers.Streaming, s.port.Delivered())
@@ -96,11 +105,6 @@ func (g *Replica) trimMark(index, first uint64) *wal.Mark {
 				readers.Streaming = append(readers.Streaming, pr.Match)
 			}
 		})
-	}
-	// A member that the snapshot lists can start from that.
-	listed := g.store.offer.GetMetadata().GetConfState()
-	if len(g.state.Intents) > 0 || slices.ContainsFunc(memberReplicas(g.state.Conf), func(r id.Replica) bool { return !grouplog.InConf(listed, uint64(r)) }) {
-		index = g.state.NeededFrom(index, g.mayKeepLog)
 	}
 	return g.markAt(index, readers)
 }
@@ -129,20 +133,20 @@ func (t *timing) releaseKeys(g *Replica) {
 	if g.health.IsStalled() || !t.releasing.Take(g.now, g.host.TickInterval) {
 		return
 	}
-	if active := g.state.Encryption.Active(); g.dropThrough(active.Since) {
+	if active := g.state.Encryption.Active(); g.dropThrough(active.Since, g.trimMark) {
 		proposeOrRetry(g, grouplog.KindKeyRelease, &grouppb.ReleaseKeys{Replica: uint64(g.self), Key: uint32(active.ID)})
 	}
 }
 
-// dropThrough lets go of a snapshot before an index, and of the log through it once nobody reads that. The held
+// dropThrough lets go of a snapshot before an index, and of the log through it once mark allows that. The held
 // snapshot must cover the index. The caller repeats the call until it reports that the log is gone.
-func (g *Replica) dropThrough(index uint64) (isGone bool) {
+func (g *Replica) dropThrough(index uint64, mark func(index, first uint64) *wal.Mark) (isGone bool) {
 	if previous := g.snaps.Previous().Index; previous != 0 && previous < index {
 		g.carryOut(g.snaps.DropPrevious())
 	}
 	first, err := g.store.FirstIndex()
 	if err == nil && first <= index {
-		g.compactAt(g.trimMark(g.snaps.Held().Index, first))
+		g.compactAt(mark(g.snaps.Held().Index, first))
 	}
 	return err == nil && first > index
 }
@@ -157,7 +161,8 @@ func (g *Replica) serveDrop(ctx context.Context, req *grouppb.TakeSnapshotReques
 	return g.host.Files.RemoveBefore(g.Dir(), through)
 }
 
-// dropQuery is answered with the index through which the log is gone.
+// dropQuery is answered with the index through which the log is gone. It spares no log for a replica that is joining
+// from an older snapshot, which has what must go. That replica begins anew.
 type dropQuery struct{ *grouppb.TakeSnapshotRequest }
 
 func (q dropQuery) serve(g *Replica, reply func(uint64, error)) {
@@ -165,7 +170,7 @@ func (q dropQuery) serve(g *Replica, reply func(uint64, error)) {
 	switch through := min(q.DropThrough, held.Index); {
 	case !g.isRunning() || g.health.IsStalled() || held.Commits < q.Commits:
 		reply(0, fmt.Errorf("%w: the replica cannot write, or has lost the snapshot", api.ErrBusy))
-	case !g.dropThrough(through):
+	case !g.dropThrough(through, g.readersMark):
 		reply(0, fmt.Errorf("%w: a backup, the archive or a replica that catches up still needs its log", api.ErrBusy))
 	default:
 		reply(through, nil)

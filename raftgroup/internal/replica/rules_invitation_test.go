@@ -297,6 +297,8 @@ func TestDropWaitsForTheSnapshotAndForReadersOfTheLog(t *testing.T) {
 		t.Fatalf("without the snapshot: %v", err)
 	}
 	s.replica(2).Post(pinLog{1})
+	joiner := id.Node{9} // which never finishes, and must hold nothing back
+	s.must(s.replica(1).proposeRecord(grouplog.KindReplicaIntent, &grouppb.ReplicaIntent{Node: joiner[:], Nonce: make([]byte, 16)}))
 	s.expectPatience(time.Second)
 	s.expectHeld(s.request.Commits)
 	if first, second := drop(), drop(); !errors.Is(first, api.ErrBusy) || !errors.Is(second, api.ErrBusy) {
@@ -306,7 +308,9 @@ func TestDropWaitsForTheSnapshotAndForReadersOfTheLog(t *testing.T) {
 	if err := drop(); !errors.Is(err, api.ErrBusy) {
 		t.Fatalf("before the compaction is durable: %v", err)
 	}
-	s.must(drop())
+	if s.must(drop()); len(s.replica(2).state.Intents) != 1 {
+		t.Error("no replica is joining")
+	}
 	if first, err := s.replica(2).store.FirstIndex(); err != nil || first <= s.request.After {
 		t.Errorf("the log begins at %d, %v; want it after %d", first, err, s.request.After)
 	}
