@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/structures/kv"
@@ -24,7 +25,8 @@ func erase(c *client, name string, put func(ctx context.Context, key, value stri
 		return
 	}
 	err := c.do("compact "+name, func(ctx context.Context) error { return deleteAndCompact(ctx, key) })
-	if err == nil || is(err, copycat.ErrReplicaAway) { // a killed job's learner is away until it is removed
+	// A killed job's learner is away until it is removed, but every running replica must drop its copies.
+	if err == nil || is(err, copycat.ErrReplicaAway) && !strings.Contains(err.Error(), "keeps older copies") {
 		c.progress()
 	}
 	if err != nil || c.ring != nil {
