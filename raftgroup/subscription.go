@@ -128,7 +128,7 @@ func (s *Subscription) Abandon() { s.inner().Shut() }
 // EndSignal tells that the subscription has begun to end, which may be long before Done closes.
 func (s *Subscription) EndSignal() *ending.Signal { return s.inner().EndSignal() }
 
-// Receipt says how much the consumer of a commit channel has received.
+// Receipt says how much the consumer of a commit channel has received. See [subscription.Receipt].
 type Receipt = subscription.Receipt
 
 // Receipt describes the commit channel at this moment.
