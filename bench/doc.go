@@ -10,6 +10,7 @@
 //   - takeover measures how soon a program that works on its leader has the next one.
 //   - wan runs data centers on an emulated network, or on your own hosts.
 //   - standby runs two sites, and measures the cost of the second and its promotion.
+//   - fleet runs many NonVoting pods, and measures what each pod and each storage node costs.
 //   - compare runs those commands beside peers or releases, in alternating rounds.
 //   - report makes tables and plots from the results that compare saved.
 //   - all measures everything that docs/performance.md shows.
@@ -24,7 +25,7 @@
 //   - hosts reaches real machines through ssh, and agent is what runs there.
 //   - compare has the named scenarios, builds the systems, and runs the rounds.
 //
-// Of these, only driver and standby import CopyCat's API. Each peer has a driver in a module under peers, so that it is measured
+// Of these, only driver, standby and fleet import CopyCat's API. Each peer has a driver in a module under peers, so that it is measured
 // by the same code without entering the library's dependencies. peers/check.sh tests those modules.
 // The driver of hashiraft is there too, because it needs hashicorp/raft.
 //

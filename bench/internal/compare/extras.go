@@ -42,6 +42,14 @@ func extras(o *options) []scenario {
 			}},
 		},
 		{
+			name: "fleet", seconds: 20, warmup: 65,
+			about: "Three storage nodes and many NonVoting pods, one process each, over loopback with one port, names, TLS and the WAN profile. Every pod has the same map open. " +
+				"Idle figures are the mean of the pods and the maximum of the storage nodes, without TCP's headers. A pod has joined when it has read the map. Three quarters of the pods leave at once, and the slowest counts.",
+			cases: []preset{{
+				name: "12, 48 and 100 pods", command: "fleet", kind: report.KindFleet, entrants: []entrant{ours}, setup: 10 * time.Minute,
+			}},
+		},
+		{
 			name: "sparse", cases: []preset{sparseWrites(etcdUnwatched)}, seconds: 3, warmup: 4,
 			about: "Many structures, each written every three seconds, on three nodes in one process. CPU time includes what the nodes use when idle.",
 		},

@@ -62,6 +62,8 @@ func (c *Case) Metrics() (out []Metric) {
 			}
 		}
 		return out
+	case KindFleet:
+		return c.fleetMetrics()
 	case KindLatency:
 		return []Metric{p50, p99}
 	case KindImport:

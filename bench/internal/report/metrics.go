@@ -138,7 +138,7 @@ func siteMetric(figure string, center int) Metric {
 	}, span, -1}
 }
 
-// The kinds of measurement, for Case.Measure. Result.Measure has only those that -measure names, KindFailover and KindTakeover.
+// The kinds of measurement, for Case.Measure. Result.Measure has only those that -measure names, KindFailover, KindTakeover and KindFleet.
 const (
 	KindLoad     = "load"
 	KindIdle     = "idle"
@@ -155,6 +155,7 @@ const (
 	KindImport   = "import"   // the latency beside an import, and the import's throughput
 	KindTraffic  = "traffic"  // bytes between data centers for each written byte
 	KindLarge    = "large"    // the same for a large state, with its disk space and a restart
+	KindFleet    = "fleet"    // the costs of NonVoting pods and their storage nodes
 	KindUpkeep   = "upkeep"   // bytes between data centers while nothing is written
 )
 

@@ -65,13 +65,14 @@ type Result struct {
 
 	Errors Errors `json:"errors"`
 
-	// Measure is "load", "idle", "failover", "takeover", "recovery" or "disk"; empty: load.
+	// Measure is "load", "idle", "failover", "takeover", "recovery", "disk" or "fleet"; empty: load.
 	Measure  string    `json:"measure,omitempty"`
 	Idle     *Idle     `json:"idle,omitempty"`
 	Recovery *Recovery `json:"recovery,omitempty"`
 	Samples  []Sample  `json:"samples,omitempty"`
 	NodeDisk int64     `json:"disk_bytes_per_node,omitempty"`
 	Sites    []SiteRow `json:"sites,omitempty"`
+	Fleets   []Fleet   `json:"fleets,omitempty"`
 	// Emulation is nil for plain loopback.
 	Emulation *Emulation `json:"emulation,omitempty"`
 	// Imported is what an import committed beside the measured load, in payload bytes per second.
