@@ -30,6 +30,7 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 	usesTLS := secrets.TLS != nil || len(secrets.Key) > 0
 	network := &oneport.Port{Base: n.env.Network, Single: n.config.SinglePort, TLS: usesTLS, Listener: n.config.Listener, Dialer: n.config.Dial}
 	n.keepLastAddresses(self, network)
+	ownDialer := n.config.Dial != nil
 	var replication transport.Network = n.env.Network
 	if network.Single {
 		replication = network
@@ -40,6 +41,7 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 			Network: replication, BindAddress: bind, Port: port, TLS: secrets.TLS, Key: secrets.Key, OtherKeys: secrets.OtherKeys, Security: n.posture,
 			Resolve: n.peers.Resolve, LastSeen: n.lastSeen(network), Relays: n.peers.Relays, Handler: inbound{n}, Logger: n.log, Compress: n.peers.Far,
 			Operator:        n.serveOperator,
+			CostlyDials:     ownDialer,
 			TotalQueueBytes: n.config.MemoryShares().Unsent,
 			MaxCalls:        2 * (catalog.MaxServed + engineCalls + rpc.MaxRunning), // one node gets half
 		})
@@ -76,7 +78,6 @@ func (n *Node) listen(self datadir.Identity, own string) error {
 			return startGossip(candidate, n.config.AdvertiseGossipPort)
 		})
 	}
-	ownDialer := n.config.Dial != nil
 	isRecorded := self.CopyCatPort == port && self.GossipPort == gossipPort && self.OwnDialer == ownDialer
 	if err != nil || isRecorded {
 		return err

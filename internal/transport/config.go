@@ -183,6 +183,9 @@ type Config struct {
 
 	// Network replaces TCP, for simulations.
 	Network Network
+	// CostlyDials says that a dial which is given up may hold a proxy's slot for minutes. The search for the end of
+	// an outage then slows down as the outage lasts.
+	CostlyDials bool
 
 	// Tests replace random, of which nonces and jitter are made: crypto/rand.
 	// The transport serializes reads of it.

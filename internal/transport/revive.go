@@ -51,7 +51,7 @@ func (p *peer) awaitOutageEnd(began time.Time) bool {
 	ctx, cancel := context.WithCancel(t.ctx)
 	defer cancel()
 	outcome := make(chan bool, 1)
-	for tick := time.Tick(max(t.cfg.PingInterval/connectsPerPing, time.Millisecond)); p.isMissed(); {
+	for p.isMissed() {
 		late := time.Since(began) >= p.patience()
 		connects.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, 2*p.patience())
@@ -72,10 +72,19 @@ func (p *peer) awaitOutageEnd(began time.Time) bool {
 			return ended
 		case <-ctx.Done():
 			return false
-		case <-tick:
+		case <-time.After(t.connectPause(time.Since(began))):
 		}
 	}
 	return false
+}
+
+// connectPause is the time from one connect to the next, once an outage has lasted so long.
+func (t *Transport) connectPause(outage time.Duration) time.Duration {
+	pause := max(t.cfg.PingInterval/connectsPerPing, time.Millisecond)
+	if t.cfg.CostlyDials {
+		return max(pause, min(outage/2, t.cfg.DialTimeout))
+	}
+	return pause
 }
 
 // isMissed reports whether the direct link to the peer was found silent lately.

@@ -41,6 +41,47 @@ func TestMessagesResumeSoonAfterAnOutage(t *testing.T) {
 	})
 }
 
+// countedDials is a network that counts its dials.
+type countedDials struct {
+	network
+	count *atomic.Int64
+}
+
+func (n countedDials) Dial(ctx context.Context, address string) (net.Conn, error) {
+	n.count.Add(1)
+	return n.network.Dial(ctx, address)
+}
+
+// A proxy goes on with a connect after its client has given up. Four of them a second would fill its slots.
+func TestCostlyDialsBackOffInAnOutage(t *testing.T) {
+	var outage atomic.Bool
+	var dials atomic.Int64
+	inMesh(t, 2, func(node byte, c *Config) {
+		c.Network, c.CostlyDials = backedOff{c.Network, &outage}, true
+		if node == 1 {
+			c.Network = countedDials{c.Network, &dials}
+		}
+	}, func(m *mesh) {
+		for _, c := range []struct {
+			lasts, late time.Duration
+			dials       int64
+		}{{3 * time.Second, 1500 * time.Millisecond, 12}, {time.Minute, 5500 * time.Millisecond, 45}} {
+			m.talk(5 * time.Second)
+			outage.Store(true)
+			m.mem.Stall()
+			dials.Store(0)
+			m.talk(c.lasts)
+			outage.Store(false)
+			if made := dials.Load(); made > c.dials {
+				m.Errorf("%d dials in an outage of %v", made, c.lasts)
+			}
+			if pause := m.talk(12 * time.Second); pause > c.late {
+				m.Errorf("after an outage of %v, messages resumed %v late", c.lasts, pause)
+			}
+		}
+	})
+}
+
 // The outage ends during a search. The relay's dial gets through, and the search's own direct dial stays silent.
 func TestSearchTakesNoRelayAfterAnOutage(t *testing.T) {
 	var outage atomic.Bool
