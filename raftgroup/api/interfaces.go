@@ -100,6 +100,10 @@ type Node struct {
 	Site        SiteRole
 }
 
+// IsClient reports whether the node is NonVoting by its own configuration, and not by a drain. A cluster may have
+// hundreds of such nodes, so none of them contacts another as a matter of routine.
+func (n Node) IsClient() bool { return n.NonVoting && !n.Drained }
+
 // SiteRole says how the cluster prefers a node's data center, for groups whose options prefer none.
 type SiteRole uint8
 

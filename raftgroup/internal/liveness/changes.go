@@ -48,7 +48,7 @@ func (w *Watch[T]) NodesChanged(dir api.Directory, removed func(id.Node) bool, d
 		c.addDiffering(w.lastSeen, nodes)
 	}
 	for _, n := range nodes {
-		c.Placement = c.Placement || canVote(n) && slices.Contains(degraded, n.ID) != slices.Contains(w.degraded, n.ID)
+		c.Placement = c.Placement || !n.IsClient() && slices.Contains(degraded, n.ID) != slices.Contains(w.degraded, n.ID)
 	}
 	w.lastSeen, w.degraded, w.returned = nodes, degraded, nil
 	if c.Placement {
@@ -66,13 +66,11 @@ func (w *Watch[T]) NodesChanged(dir api.Directory, removed func(id.Node) bool, d
 
 func compareNodes(a, b api.Node) int { return a.ID.Compare(b.ID) }
 
-func canVote(n api.Node) bool { return !n.NonVoting || n.Drained }
-
 // addDiffering adds the nodes that the sorted others lack, or describe differently.
 func (c *Change) addDiffering(nodes, others []api.Node) {
 	for _, n := range nodes {
 		if i, found := slices.BinarySearchFunc(others, n, compareNodes); !found || others[i] != n {
-			c.Nodes[n.ID], c.Placement = true, c.Placement || canVote(n)
+			c.Nodes[n.ID], c.Placement = true, c.Placement || !n.IsClient()
 		}
 	}
 }

@@ -288,6 +288,20 @@ func (v *View) addLearners(d *Decision) {
 	}
 }
 
+// removeLeavingClients removes the learners of all clients that leave, in one change. Other removals go one at a time,
+// because isLastCopy judges each learner as if the others stayed.
+func (v *View) removeLeavingClients(d *Decision) {
+	if d.Change != nil || d.Transfer != 0 {
+		return
+	}
+	for _, l := range v.Conf.GetLearners() {
+		if n := v.where[v.Members[id.Replica(l)]]; n.Leaving && n.IsClient() {
+			d.Change = append(d.Change, SingleChange(raftpb.ConfChangeRemoveNode, id.Replica(l)))
+			d.Why = "NonVoting nodes leave"
+		}
+	}
+}
+
 // removeLearners removes a learner that is gone, has to go, or that nobody needs. One
 // where the options allow no replica stays for the subscriptions there, which
 // would only get another one; that they are there, shows after a while. As long as
@@ -295,6 +309,7 @@ func (v *View) addLearners(d *Decision) {
 // nodes for another odd number, it is a copy more, and the next voter.
 func (v *View) removeLearners(d *Decision) {
 	settled := d.Waits == "" && !d.Better && d.Change == nil && d.Transfer == 0
+	v.removeLeavingClients(d)
 	per := v.Options.Placement().LearnersPerDataCenter
 	kept := make(map[string]int)
 	for _, l := range v.Conf.GetLearners() {
