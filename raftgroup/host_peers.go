@@ -95,8 +95,11 @@ func (h *Host) PeerRefused(node id.Node) {
 // tellSuspected has active followers check whether their leader is on a suspected node.
 func (h *Host) tellSuspected(node id.Node) {
 	for _, g := range h.registry.replicas() {
-		if st := g.SharedStatus(); !st.Quiet && !st.IsLeader && concerns(st, node) { // those that are quiet look when they wake
+		switch st := g.SharedStatus(); {
+		case !st.Quiet && !st.IsLeader && concerns(st, node): // those that are quiet look when they wake
 			g.Post(replica.PeerSuspected{})
+		case st.Quiet && st.Voter && st.LeaderNode == node && len(st.Learners) > 0:
+			g.Post(replica.LeaderSilent{Node: node})
 		}
 	}
 }

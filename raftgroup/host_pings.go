@@ -36,7 +36,8 @@ func (pg pinger) tickWatch() []liveness.Ping {
 		return nil
 	}
 	for _, node := range w.WithoutLimit() {
-		w.SetLimit(node, pg.silenceLimit(node), h.rt.Silence.IsDistant(node))
+		costly := h.rt.Silence.IsDistant(node) || h.env.IsClient(node) || h.env.IsClient(h.env.Node)
+		w.SetLimit(node, pg.silenceLimit(node), costly)
 	}
 	pings, wakes := w.Next()
 	for _, p := range pings {

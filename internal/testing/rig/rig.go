@@ -49,6 +49,7 @@ type Node struct {
 	Cluster     *Cluster
 	ID          id.Node
 	DataCenter  string
+	NonVoting   bool // set it before the first start
 	Incarnation uint64
 	FS          *memfs.FS
 	Cold        *wal.MemCold
@@ -281,7 +282,7 @@ func (d directory) Nodes() []api.Node {
 	var out []api.Node
 	for _, n := range d.c.Nodes {
 		if d.c.live[n.ID] == n && d.c.side[n.ID] == d.c.side[d.n.ID] {
-			out = append(out, api.Node{ID: n.ID, Incarnation: n.Incarnation, DataCenter: n.DataCenter, Capacity: 1, Leaving: d.c.leaving[n.ID]})
+			out = append(out, api.Node{ID: n.ID, Incarnation: n.Incarnation, DataCenter: n.DataCenter, Capacity: 1, NonVoting: n.NonVoting, Leaving: d.c.leaving[n.ID]})
 		}
 	}
 	return out

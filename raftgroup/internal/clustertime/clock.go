@@ -14,6 +14,7 @@ import (
 
 const (
 	// maxPeers is how many peers are probed: those with the lowest IDs, so that all hosts use the same clocks.
+	// A client leaves out the other clients, or the oldest of them would have connections to all.
 	maxPeers      = 6
 	probeInterval = 2 * time.Second
 	// distantProbeInterval replaces that across a WAN link. A step of the local clock still has all peers probed at once.
@@ -255,7 +256,11 @@ func (c *Clock) Tick() (stepped bool) {
 // probe asks the peers for their time. A routine probe leaves out distant peers that have answered lately.
 func (c *Clock) probe(now time.Time, routine bool) {
 	var peers []id.Node
+	isClient := c.env.IsClient(c.env.Node)
 	for _, n := range c.env.LiveNodes() {
+		if isClient && n.IsClient() {
+			continue
+		}
 		if n.ID != c.env.Node && len(peers) < maxPeers {
 			peers = append(peers, n.ID)
 		}

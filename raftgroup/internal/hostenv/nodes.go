@@ -142,6 +142,12 @@ func (e *Env) LiveNode(node id.Node) (_ api.Node, live bool) {
 	return nodes[i], true
 }
 
+// IsClient reports whether a node is live and a client: see api.Node.IsClient.
+func (e *Env) IsClient(node id.Node) bool {
+	n, _ := e.LiveNode(node)
+	return n.IsClient()
+}
+
 // SameDataCenter reports whether two nodes are live and in one data center.
 func (e *Env) SameDataCenter(a, b id.Node) bool {
 	first, firstLive := e.LiveNode(a)

@@ -29,7 +29,7 @@ const (
 // that rely on it, some hundred with each tick. Pings also carry the audit (audit.go).
 //
 // Traffic between data centers is paid for, so a distant node gets only two pings in that time-out, unless a
-// quiesced voter here has lately served reads under its leadership.
+// quiesced voter here has lately served reads under its leadership. Pings to and from a client are as sparse.
 //
 // It has a lock of its own, which is held over no call of anybody else's.
 type Watch[T comparable] struct {
@@ -71,7 +71,7 @@ type Watcher[T comparable] interface {
 	Contacted(node id.Node)
 	NoteUse(leader id.Node)
 	WithoutLimit() (nodes []id.Node)
-	SetLimit(node id.Node, limit int, distant bool)
+	SetLimit(node id.Node, limit int, costly bool)
 	Next() (pings []Ping, wakes []PendingWake[T])
 	WakeLeaders(ordered []T)
 	AllWoken() bool
@@ -92,7 +92,7 @@ type watchedPeer[T comparable] struct {
 	heardAt     int64  // tick
 	nextPing    int64  // tick, while pings are sparse
 	inUseUntil  int64  // tick: see NoteUse
-	distant     bool
+	costly      bool   // see SetLimit
 	audit
 }
 
@@ -100,7 +100,7 @@ type watchedPeer[T comparable] struct {
 func (p *watchedPeer[T]) hasSparsePings(tick int64) bool {
 	idle := tick >= p.inUseUntil
 	digestsAgree := p.compared && p.mismatch == 0
-	return p.distant && idle && digestsAgree
+	return p.costly && idle && digestsAgree
 }
 
 // isLost reports whether the node has been silent for too long. The pause between sparse pings does not count for
@@ -345,12 +345,12 @@ func (w *Watch[T]) WithoutLimit() (nodes []id.Node) {
 	return nodes
 }
 
-// SetLimit sets for how many ticks a node may be silent, and whether it is across a WAN link.
-func (w *Watch[T]) SetLimit(node id.Node, limit int, distant bool) {
+// SetLimit sets for how many ticks a node may be silent, and whether its pings are so costly that they should be sparse.
+func (w *Watch[T]) SetLimit(node id.Node, limit int, costly bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if p := w.peer(node, false); p != nil {
-		p.maxSilent, p.distant = limit, distant
+		p.maxSilent, p.costly = limit, costly
 	}
 }
 

@@ -80,9 +80,15 @@ func (c *earlyCampaign) isDecided(st raft.BasicStatus) bool {
 
 // monitorLeader has the host watch the leader's node for silence.
 func (c *earlyCampaign) monitorLeader(g *Replica) {
-	if node, known := g.nodeOf(c.leader); known {
+	if node, known := g.nodeOf(c.leader); known && g.actsOnSilence() {
 		g.host.Silence.Follow(node)
 	}
+}
+
+// actsOnSilence reports whether the leader's silence is worth ten pings a second. A learner can only alert the voters,
+// which helps if they are quiesced while its own proposals wait. Clients are many, so they monitor only then.
+func (g *Replica) actsOnSilence() bool {
+	return votes(g.state.Conf, uint64(g.self)) || !g.host.IsClient(g.host.Node) || !g.sessions.isIdle(g.state)
 }
 
 // noteOutage records an outage if a successor was elected while the last leader's node is silent. Silence alone
@@ -106,7 +112,7 @@ func (c *earlyCampaign) noteOutage(g *Replica, successor id.Replica) {
 // monitorNearLeader is monitorLeader for a follower whose election timeout is suspended, because the leader
 // sends few heartbeats or none. The host then watches a near node too.
 func (g *Replica) monitorNearLeader() {
-	if node, known := g.nodeOf(id.Replica(g.lead)); known {
+	if node, known := g.nodeOf(id.Replica(g.lead)); known && g.actsOnSilence() {
 		g.host.Silence.FollowAny(node)
 	}
 }

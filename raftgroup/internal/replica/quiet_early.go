@@ -3,19 +3,23 @@ package replica
 import (
 	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
 
 // The heartbeats between a write and Config.QuietAfter cost many times as much as the write. On a host with many
-// groups in use, a leader therefore offers quiescence as soon as every member has a write. The conditions of the
-// offer and of the agreement are the usual ones, so only the timing differs.
+// groups in use, and in a group that serves a fleet of clients, a leader therefore offers quiescence as soon as every
+// member has a write. The conditions of the offer and of the agreement are the usual ones, so only the timing differs.
 //
 // An idle replica records its commit index after a second, and frees its buffers when it quiesces. One that quiesces
 // early does both at the usual times, from alarms. Doing them at once would add a sync to each write, and slow the next.
 
 // sparseGap is the time between two writes from which quiescing costs less than the heartbeats that it saves.
 const sparseGap = 500 * time.Millisecond
+
+// fleetSize is the number of learners on clients from which a group quiesces early.
+const fleetSize = 7
 
 // writePace is what a leader has seen of the writes to its group, at the ticks at which it was idle.
 type writePace struct {
@@ -43,11 +47,33 @@ func (p *writePace) awaitNextWrite() { p.offerAt = time.Time{} }
 
 // mayQuiesceEarly reports whether an idle leader need not wait for Config.QuietAfter. The catalog's always waits.
 func (g *Replica) mayQuiesceEarly() bool {
-	if !g.host.activity.hasManyGroups() || g.host.QuietAfter > hostenv.DefaultQuietAfter || g.first.Load() {
+	if g.host.QuietAfter > hostenv.DefaultQuietAfter || g.first.Load() {
 		return false
 	}
 	offerAt := g.leader.pace.offerAt
-	return !offerAt.IsZero() && !g.now.Before(offerAt)
+	isDue := !offerAt.IsZero() && !g.now.Before(offerAt)
+	return isDue && (g.host.activity.hasManyGroups() || g.servesFleet())
+}
+
+// servesFleet reports whether the group has at least fleetSize learners on clients.
+func (g *Replica) servesFleet() bool {
+	clients := 0
+	for _, learner := range g.state.Conf.GetLearners() {
+		if g.host.IsClient(g.state.Members[id.Replica(learner)]) {
+			clients++
+		}
+	}
+	return clients >= fleetSize
+}
+
+// LeaderSilent tells a quiesced voter that the host suspects its leader's node.
+type LeaderSilent struct{ Node id.Node }
+
+// handle wakes a voter that would still be active without the fleet, so that the fleet does not delay its failover.
+func (r LeaderSilent) handle(g *Replica) {
+	if g.quietness.deferred != deferredNothing && g.servesFleet() {
+		g.quietness.wakeUp(g, r.Node)
+	}
 }
 
 // kind is the message that makes the offer. After an early one, a follower has to record the commit index later.

@@ -43,7 +43,9 @@ func leaderAndFollower() (leader, follower *Replica) {
 		g.beats.OnRole(now)
 		return g
 	}
-	return replica(raft.StateLeader), replica(raft.StateFollower)
+	leader, follower = replica(raft.StateLeader), replica(raft.StateFollower)
+	follower.self = 1 // a voter
+	return leader, follower
 }
 
 // heartbeatAmong has the leader send a heartbeat while so many groups of its node are awake.
