@@ -118,6 +118,8 @@ func (n *Node) joinCluster() error {
 	}
 	if errors.Is(err, gossip.ErrPeerLooking) {
 		err = fmt.Errorf("%w (to start a cluster, set BootstrapExpect on all nodes)", err)
+	} else if n.config.SinglePort {
+		err = fmt.Errorf("%w (if an ingress or a proxy leads to the peers, it may have reached its limit of connections)", err)
 	}
 	return fmt.Errorf("peers %s, within %s: %w", strings.Join(n.config.PeersToContact, " "), n.config.JoinTimeout, err)
 }
