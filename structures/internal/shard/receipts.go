@@ -9,8 +9,13 @@ import (
 	"github.com/copycat-replication/copycat/structures/internal/base"
 )
 
-// latestReceipts is how many receipts a shard keeps whatever their age. It is part of the format.
-const latestReceipts = 65_536
+// These are part of the format.
+const (
+	// latestReceipts is how many receipts a shard keeps whatever their age.
+	latestReceipts = 65_536
+	// expiryBatch is how many it forgets at one log entry. After an outage or a restore, a million may be due.
+	expiryBatch = 8192
+)
 
 // receipts holds the results of idempotent writes. A receipt is forgotten once it is not among the latest ones and
 // its window has ended. Until a shard is timed, which needs version 6, its receipts have no window.
@@ -128,9 +133,14 @@ func (rs *receipts) nextDeadline() time.Time {
 	return time.Time{}
 }
 
-// expire forgets the displaced receipts whose window has ended. It returns rs, or after a burst a smaller copy.
+// expire forgets a batch of the displaced receipts whose window has ended. While more are due, the deadline stays in
+// the past, so the next log entry continues. It returns rs, or after a burst a smaller copy.
 func (rs *receipts) expire(now time.Time) *receipts {
-	for s, ok := rs.displaced.Min(); ok && hasEnded(rs.slab.at(s), now); s, ok = rs.displaced.Min() {
+	for range expiryBatch {
+		s, ok := rs.displaced.Min()
+		if !ok || !hasEnded(rs.slab.at(s), now) {
+			break
+		}
 		rs.displaced.DeleteMin()
 		rs.remove(s)
 	}

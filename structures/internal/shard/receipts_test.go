@@ -42,7 +42,7 @@ func (p *pair) apply(s Step) Outcome {
 func (p *pair) advance(by time.Duration) {
 	p.now = p.now.Add(by)
 	for _, m := range p.shards {
-		if due := m.NextDeadline(); !due.IsZero() && !due.After(p.now) {
+		for due := m.NextDeadline(); !due.IsZero() && !due.After(p.now); due = m.NextDeadline() { // one log entry each
 			m.OnTimer(copycat.Commit{Time: p.now})
 		}
 	}
@@ -135,6 +135,22 @@ func TestEarlierDeadlineOfKeyAndReceiptComesFirst(t *testing.T) {
 		p.apply(Step{0, &pb.Command{Write: &pb.Write{Writes: []*kvpb.Write{{Key: []byte("k"), Ttl: int64(ttl)}}}}})
 		rig.Equal(t, p.shards[0].NextDeadline().Unix()-p.now.Unix(), want)
 	}
+}
+
+// All windows have ended when an old backup is restored.
+func TestOneEntryForgetsOnlySoManyReceipts(t *testing.T) {
+	const displaced = 2*expiryBatch + 1
+	p := newTimedPair(t)
+	m := p.shards[0]
+	for n := range displaced {
+		m.receipts.add(pb.Receipt{Token: tokenOf(n), Displaced: true, Until: 1}, p.now)
+	}
+	for _, left := range []int{expiryBatch + 1, 1, 0} {
+		rig.Equal(t, m.NextDeadline(), time.Unix(1, 0))
+		m.OnTimer(copycat.Commit{Time: p.now})
+		rig.Equal(t, m.receipts.len(), left)
+	}
+	rig.Equal(t, m.NextDeadline().IsZero(), true)
 }
 
 // Each snapshot is written only after further changes, and the shard then continues from a later one.
