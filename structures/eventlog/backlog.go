@@ -30,7 +30,7 @@ func (m *machine) isUndecided() bool {
 // mayKeep reports whether the log keeps unprocessed events, or will once the upgrade is final.
 func (m *machine) mayKeep() bool { return m.policy == eventlogpb.Policy_KEEP || m.isUndecided() }
 
-// adopt stores the policy that has come with an append or with a change of a consumer.
+// adopt stores the policy that has come with a command, unless that would withdraw a chosen limit.
 //
 // The switch to KEEP must not stop a log that is full. A consumer that has lost events holds nothing back anyway. One
 // that is stored at Oldest may have lost any event that the log has dropped, so it becomes dormant.

@@ -135,6 +135,7 @@ func TestSwitchToKeeping(t *testing.T) {
 		"one that has lost events":         {before: wrapped, offset: 2},
 		"one at Oldest, nothing dropped":   {before: written, holds: true},
 		"one at Oldest, events dropped":    {before: wrapped},
+		"one at Oldest, SetRetention":      {before: wrapped, after: []*eventlogpb.Command{retain(Retention{MaxAge: time.Hour}, keep)}},
 		"a dormant one that starts":        {before: wrapped, after: []*eventlogpb.Command{appending(keep, event), seek("c", Oldest)}, holds: true},
 		"one whose own call switches":      {before: wrapped, after: []*eventlogpb.Command{switchingSeek}, holds: true},
 		"no command of version 6":          {before: written, after: written},

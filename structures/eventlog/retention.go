@@ -147,6 +147,7 @@ func (m *machine) applyRetention(now time.Time, cmd *eventlogpb.Command) result 
 	}
 	switch {
 	case cmd.Policy != eventlogpb.Policy_UNDECIDED:
+		m.adopt(cmd.Policy) // an unchanged program's SetRetention may be what switches the log
 		m.policy = cmd.Policy
 	case m.policy == eventlogpb.Policy_KEEP && r.MaxBytes != m.retention.MaxBytes:
 		m.policy = eventlogpb.Policy_DROP
