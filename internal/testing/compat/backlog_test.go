@@ -167,6 +167,27 @@ func TestBlockedRaiseStopsNoAppend(t *testing.T) {
 	})
 }
 
+// After the restarts nobody knows the version of a learner that is down, so the raise neither succeeds nor fails at once.
+func TestPendingRaiseFailsNoHurriedAppend(t *testing.T) {
+	runFrom(t, keepLevel-1, 4, func(t *testing.T, c *cluster) {
+		ctx := t.Context()
+		rig.Is(t, rig.Must(eventlog.Open[string](ctx, c.Node(0), "l"))(t).SetOffset(ctx, "c", 1), nil)
+		c.restartAt(build, 0, 1, 2, 3)
+		rig.Must(eventlog.Open[string](ctx, c.Node(3), "l"))(t)
+		rig.Is(t, copycat.FinalizeUpgrade(ctx, c.Node(0)), nil)
+		c.Crash(3)
+		c.restartAt(build, 0, 1, 2)
+		l := rig.Must(eventlog.Open[string](ctx, c.Node(2), "l"))(t)
+		for range 3 {
+			hurried, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			rig.Must(l.Append(hurried, "event"))(t)
+		}
+		s, _ := c.Node(2).DataStructureStatus(copycat.NamedID("l"))
+		rig.Equal(t, s.FeatureLevel, 1)
+	})
+}
+
 // The upgrade becomes final by itself, beside a log that has been full for long.
 func TestUpgradeStopsNoFullLog(t *testing.T) {
 	long.Only(t)

@@ -52,10 +52,14 @@ func (h *handle) TryUpgrade(ctx context.Context, version byte, feature string) b
 	if until := h.blockedUntil.Load(); until != nil && time.Now().Before(*until) || !h.Upgraded(version) {
 		return false
 	}
-	raising, cancel := context.WithTimeout(ctx, raiseWait)
+	wait := raiseWait
+	if deadline, has := ctx.Deadline(); has { // the write needs time too
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	raising, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	err := h.RequireFor(raising, version, feature)
-	if err != nil && ctx.Err() == nil {
+	if err != nil { // also if the caller gave up, as the next one would
 		h.blockedUntil.Store(new(time.Now().Add(raisePause)))
 	}
 	return err == nil
