@@ -25,7 +25,7 @@ type cluster struct {
 	t         *testing.T
 	structure id.Structure
 	skew      [5]atomic.Int64
-	old       [5]atomic.Bool // the node advertises feature level 0
+	old       [5]atomic.Bool // the node advertises the feature level before this build's
 	unknown   [5]atomic.Bool // gossip has no level for the node
 }
 
@@ -38,8 +38,11 @@ func run(t *testing.T, test func(*testing.T, *cluster)) {
 			skew := &c.skew[c.index(cfg.Node)]
 			cfg.Wall = func() time.Time { return time.Now().Add(time.Duration(skew.Load())) }
 			cfg.FeatureLevel = func(node id.Node) (uint32, bool) {
-				if i := c.index(node); c.old[i].Load() || c.unknown[i].Load() {
-					return 0, !c.unknown[i].Load()
+				switch i := c.index(node); {
+				case c.unknown[i].Load():
+					return 0, false
+				case c.old[i].Load():
+					return raftgroup.FeatureLevel - 1, true
 				}
 				return raftgroup.FeatureLevel, true
 			}
