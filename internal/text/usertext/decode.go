@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	encoding "golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -20,6 +21,9 @@ func Decode(content []byte) (string, error) {
 	text, _, err := transform.Bytes(encoding.BOMOverride(transform.Nop), content) // Windows PowerShell's > writes UTF-16
 	if what := Format(text); what != "" {
 		return "", errors.New("the file is " + what)
+	}
+	if utf8.Valid(text) && bytes.ContainsRune(text, 0) { // other binary content gets its reader's advice
+		return "", errors.New("the file has NUL characters, as UTF-32 or UTF-16 without a byte order mark does; save it as UTF-8")
 	}
 	return strings.TrimSuffix(normal.Replace(string(text)), "\x1a"), err // DOS tools end a file with Ctrl-Z
 }
