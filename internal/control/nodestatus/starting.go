@@ -7,8 +7,7 @@ import (
 	"unicode"
 )
 
-// startingHeader marks the response of a node that cannot serve requests yet. Released commands ignore it, and show
-// the response as an ordinary failure.
+// startingHeader marks the response of a node that cannot serve requests yet.
 const startingHeader = "Copycat-Starting"
 
 // startingPrefix begins the body of that response.

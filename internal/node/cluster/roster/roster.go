@@ -23,7 +23,6 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
-	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
 )
 
@@ -191,30 +190,5 @@ func (r *Roster) change(edit func(records)) error {
 	if slices.Equal(list, r.dir.Identity().Roster) {
 		return nil
 	}
-	return r.dir.Change(func(i *datadir.Identity) {
-		i.Roster = list
-		i.Lost, i.Neighbors = r.forReleases(list)
-	})
-}
-
-// forReleases returns what a release without a roster reads after a rollback.
-func (r *Roster) forReleases(list []datadir.Peer) (lost []datadir.Peer, neighbors []string) {
-	hasOtherSite := false
-	for _, p := range list {
-		if !isExpected(p) {
-			continue
-		}
-		if p.Down != 0 {
-			lost = append(lost, p)
-		}
-		if placement.SameDataCenter(p.DataCenter, r.site) {
-			neighbors = append(neighbors, p.NodeID)
-		} else {
-			hasOtherSite = true
-		}
-	}
-	if !hasOtherSite {
-		return lost, nil
-	}
-	return lost, neighbors
+	return r.dir.Change(func(i *datadir.Identity) { i.Roster, i.Lost, i.Neighbors = list, nil, nil })
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Each RPC of the engine and the catalog ends with a stamp of the caller's timeline. All those requests are protobuf
-// messages, and the stamp is a field of number 2047 that released builds skip. A node of another timeline answers
+// messages, and the stamp is a field of number 2047 that their decoders skip. A node of another timeline answers
 // with nothing but its own stamp, so that either side learns if it is behind.
 const stampPrefix = "\xfa\x7f\x0ctimeline"
 
