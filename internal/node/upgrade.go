@@ -55,7 +55,7 @@ func (n *Node) changeUpgrade(ctx context.Context, change func(context.Context) e
 // subscription's structure: the upgrade to that level is final, or the structure has the level already.
 func PassesGate(subscription handled, s *id.Structure, level uint32) bool {
 	n := nodeOf(subscription)
-	if n == nil || level <= upgrade.Ungated || level <= n.upgrade.FinalLevel() {
+	if n == nil || level <= n.upgrade.FinalLevel() {
 		return true
 	}
 	g, here := n.host.Group(*s)

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
@@ -18,15 +16,12 @@ import (
 
 // An outage can begin just before a renewal is due. So a kept lease lasts for its TTL plus the renewal interval,
 // and for a grace in which the renewal gets through afterwards. The map waits about an eighth longer than the owner,
-// whose clock may be slower. Below feature level 3 a renewal gives only the TTL: that lasts until the first raise,
-// and for the open upgrade of directories that a release of level 2 has written.
+// whose clock may be slower.
 const (
 	renewalsPerTTL = 4
 	renewalGrace   = 500 * time.Millisecond
 	// leasesPerCommand keeps a command under 40 KiB.
 	leasesPerCommand = 4096
-	// maxRenewals bounds the commands in flight.
-	maxRenewals = 1024
 )
 
 // kept is a lease on which KeepAlive runs. Its variable fields are guarded by renewer.mu.
@@ -51,8 +46,6 @@ type renewer struct {
 	returned map[uint64]struct{} // leases that are to be cut back to their TTL
 	promise  func()              // ends the promise to do that; nil without one
 	wake     base.Wakeup         // nil while there is no goroutine
-	raising  bool
-	upgraded bool // the map has feature level 3
 	closed   bool
 }
 
@@ -165,10 +158,8 @@ func (r *renewer) endLocked(k *kept, cause error) {
 // returnLocked stops renewing a lease that may still exist.
 func (r *renewer) returnLocked(k *kept) {
 	r.endLocked(k, structures.ErrClosed)
-	if r.upgraded {
-		if r.returned[k.id] = struct{}{}; r.promise == nil {
-			r.promise = r.store.handle.Promise()
-		}
+	if r.returned[k.id] = struct{}{}; r.promise == nil {
+		r.promise = r.store.handle.Promise()
 	}
 	r.wakeLocked()
 }
@@ -197,30 +188,21 @@ func (r *renewer) run(wake <-chan struct{}) {
 // round proposes what is due and waits for it. It returns when to look again, or false if nothing is left.
 func (r *renewer) round() (next time.Time, ok bool) {
 	r.mu.Lock()
-	due, returned, promise, upgraded := r.takeDueLocked(), slices.Sorted(maps.Keys(r.returned)), r.promise, r.upgraded
+	due, returned, promise := r.takeDueLocked(), slices.Sorted(maps.Keys(r.returned)), r.promise
 	clear(r.returned)
-	if r.promise = nil; !upgraded && !r.raising && len(due) > 0 {
-		r.raising = true
-		go r.raise()
-	}
+	r.promise = nil
 	r.mu.Unlock()
 
-	var commands errgroup.Group
-	commands.SetLimit(maxRenewals)
-	perCommand := 1
-	if upgraded {
-		perCommand = leasesPerCommand
-	}
-	for leases := range slices.Chunk(due, perCommand) {
-		commands.Go(func() error { r.renew(leases, upgraded); return nil })
+	var commands sync.WaitGroup
+	for leases := range slices.Chunk(due, leasesPerCommand) {
+		commands.Go(func() { r.renew(leases) })
 	}
 	for ids := range slices.Chunk(returned, leasesPerCommand) {
-		commands.Go(func() error {
-			_, err := r.store.handle.ProposeAs(context.Background(), base.V3, kvpb.Renewal(kvpb.LeaseChange_RETURN, ids, 0))
-			return err
+		commands.Go(func() { // a lease that is not cut back ends a little later
+			_, _ = r.store.handle.ProposeAs(context.Background(), base.V3, kvpb.Renewal(kvpb.LeaseChange_RETURN, ids, 0))
 		})
 	}
-	if _ = commands.Wait(); promise != nil { // a lease that was not cut back ends a little later
+	if commands.Wait(); promise != nil {
 		promise()
 	}
 
@@ -257,19 +239,14 @@ func (r *renewer) scheduleLocked(k *kept, due time.Time) {
 	}
 }
 
-// renew commits one renewal. Below feature level 3 that is of one lease.
-func (r *renewer) renew(leases []*kept, upgraded bool) {
+// renew commits one renewal of several leases.
+func (r *renewer) renew(leases []*kept) {
 	h, sent, grace := r.store.handle, time.Now(), r.grace()
 	ids := make([]uint64, len(leases))
 	for i, k := range leases {
 		ids[i] = k.id
 	}
-	var err error
-	if upgraded {
-		_, err = h.ProposeAs(context.Background(), base.V3, kvpb.Renewal(kvpb.LeaseChange_KEEP, ids, grace+grace/8))
-	} else {
-		_, err = h.ProposeAs(context.Background(), base.V2, &kvpb.Command{Lease: &kvpb.LeaseChange{Type: kvpb.LeaseChange_RENEW, Id: ids[0]}})
-	}
+	_, err := h.ProposeAs(context.Background(), base.V3, kvpb.Renewal(kvpb.LeaseChange_KEEP, ids, grace+grace/8))
 	exists := make([]bool, len(leases)) // a lease that exists after the command was renewed by it
 	stopped := h.View(func() {
 		for i, id := range ids {
@@ -288,30 +265,9 @@ func (r *renewer) renew(leases []*kept, upgraded bool) {
 			r.endLocked(k, leaseNotFound(k.id))
 		case err != nil: // such as a full disk
 			r.scheduleLocked(k, time.Now().Add(interval/8))
-		case upgraded:
+		default:
 			k.until = sent.Add(k.ttl + interval + grace)
 			r.scheduleLocked(k, sent.Add(interval))
-		case r.upgraded: // since this round began
-			k.until = sent.Add(k.ttl - k.ttl/10)
-			r.scheduleLocked(k, sent)
-		default:
-			k.until = sent.Add(k.ttl - k.ttl/10)
-			r.scheduleLocked(k, sent.Add(interval))
 		}
-	}
-}
-
-// raise brings the map to feature level 3 once the upgrade to it is final. Renewals do not wait for it,
-// because a member that is down can delay the answer.
-func (r *renewer) raise() {
-	h := r.store.handle
-	upgraded := h.Upgraded(base.V3) && h.RequireFor(context.Background(), base.V3, "Lease.KeepAlive (automatic)") == nil
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.raising, r.upgraded = false, upgraded; upgraded && len(r.leases) > 0 {
-		for _, k := range r.leases {
-			r.scheduleLocked(k, time.Now())
-		}
-		r.wakeLocked()
 	}
 }

@@ -92,7 +92,7 @@ func (l *Lease) lookUp(ctx context.Context) (lease kvstate.Lease, err error) {
 }
 
 // KeepAlive renews the lease at once and then four times per TTL, in commits that all leases of the handle share.
-// At feature level 3, an outage shorter than the TTL does not end the lease. If the process dies, the lease
+// An outage shorter than the TTL does not end the lease. If the process dies, the lease
 // ends within 1.4 times its TTL plus a second. KeepAlive returns when it has to stop:
 //
 //   - with ctx's error when ctx ends, or copycat.ErrNoQuorum under copycat.RequireQuorum. The lease then

@@ -3,7 +3,6 @@ package kv
 import (
 	"context"
 	"errors"
-	"fmt"
 	"testing"
 	"time"
 
@@ -11,18 +10,12 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
-	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// finalAt describes three nodes whose final level is 2 or 3.
-func finalAt(level uint32) virtual.Options {
-	return virtual.Options{Nodes: 3, LevelsBehind: raftgroup.FeatureLevel - level}
-}
-
 // withThreeCopies opens a map on three nodes, of which the first leads.
-func withThreeCopies(t *testing.T, level uint32, test func(*testing.T, *virtual.Cluster, []*Map[int])) {
+func withThreeCopies(t *testing.T, test func(*testing.T, *virtual.Cluster, []*Map[int])) {
 	t.Helper()
-	virtual.Run(t, finalAt(level), func(t *testing.T, c *virtual.Cluster) {
+	virtual.Run(t, virtual.Options{Nodes: 3}, func(t *testing.T, c *virtual.Cluster) {
 		var maps []*Map[int]
 		for i := range 3 {
 			maps = append(maps, modelrig.Must(Open[int](t.Context(), c.Node(i), "m", WithPlacement(copycat.WithPreferredDataCenter("dc1"))))(t))
@@ -36,32 +29,28 @@ func withThreeCopies(t *testing.T, level uint32, test func(*testing.T, *virtual.
 func TestResumedKeepAliveGivesUpBeforeTheLeaseEnds(t *testing.T) {
 	long.Medium(t)
 	const ttl = 10 * time.Second
-	for _, level := range []uint32{2, 3} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			withThreeCopies(t, level, func(t *testing.T, c *virtual.Cluster, maps []*Map[int]) {
-				ctx := t.Context()
-				lease := modelrig.Must(maps[0].Grant(ctx, ttl))(t)
-				modelrig.Must(maps[0].Put(ctx, "k", 1, WithLease(lease.ID())))(t)
-				c.StepClock(2, -time.Minute)
-				keeping, stop := context.WithCancel(ctx)
-				go func() { _ = lease.KeepAlive(keeping) }()
-				time.Sleep(5300 * time.Millisecond)
-				c.Isolate(2)
-				stop()
-				for _, pause := range []time.Duration{4 * time.Second, 600 * time.Millisecond} {
-					time.Sleep(pause)
-					modelrig.Is(t, maps[2].Lease(lease.ID()).KeepAlive(ctx), ErrLeaseUnconfirmed)
-					modelrig.Must(maps[1].Get(ctx, "k"))(t)
-				}
-				c.Heal()
-			})
-		})
-	}
+	withThreeCopies(t, func(t *testing.T, c *virtual.Cluster, maps []*Map[int]) {
+		ctx := t.Context()
+		lease := modelrig.Must(maps[0].Grant(ctx, ttl))(t)
+		modelrig.Must(maps[0].Put(ctx, "k", 1, WithLease(lease.ID())))(t)
+		c.StepClock(2, -time.Minute)
+		keeping, stop := context.WithCancel(ctx)
+		go func() { _ = lease.KeepAlive(keeping) }()
+		time.Sleep(5300 * time.Millisecond)
+		c.Isolate(2)
+		stop()
+		for _, pause := range []time.Duration{4 * time.Second, 600 * time.Millisecond} {
+			time.Sleep(pause)
+			modelrig.Is(t, maps[2].Lease(lease.ID()).KeepAlive(ctx), ErrLeaseUnconfirmed)
+			modelrig.Must(maps[1].Get(ctx, "k"))(t)
+		}
+		c.Heal()
+	})
 }
 
 func TestKeepAliveTakesOverDuringTheGraceOfADeadKeeper(t *testing.T) {
 	const ttl = 10 * time.Second
-	withThreeCopies(t, 3, func(t *testing.T, c *virtual.Cluster, maps []*Map[int]) {
+	withThreeCopies(t, func(t *testing.T, c *virtual.Cluster, maps []*Map[int]) {
 		ctx := t.Context()
 		lease := modelrig.Must(maps[2].Grant(ctx, ttl))(t)
 		go func() { _ = lease.KeepAlive(ctx) }()
@@ -79,7 +68,7 @@ func TestWhatIsWrittenAfterAllClocksSteppedLastsItsTTL(t *testing.T) {
 	const ttl = 20 * time.Second
 	for name, down := range map[string]bool{"all run": false, "one is down": true} {
 		t.Run(name, func(t *testing.T) {
-			withThreeCopies(t, 3, func(t *testing.T, c *virtual.Cluster, maps []*Map[int]) {
+			withThreeCopies(t, func(t *testing.T, c *virtual.Cluster, maps []*Map[int]) {
 				ctx, m := t.Context(), maps[0]
 				time.Sleep(5 * time.Second)
 				if down {

@@ -89,7 +89,7 @@ func (m *mover) moveSegment(ctx context.Context, from pb.Progress) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	// Only keys that could expire during a step need version 3, which ends the destination's rollback.
+	// Only keys that could expire during a step need version 3.
 	head := &pb.Request{Type: pb.Request_HEAD, Shard: from.Layout}
 	_ = m.source.handle.View(func() { head.Upgrade = m.source.state.Expiring(2 * movePatience) }) // outgoing reports a stop
 	// Keys stay available at the source for as long as the destination cannot take them.

@@ -108,11 +108,11 @@ func (r *replica) answer(ctx context.Context, req *pb.Request) (resp *pb.Respons
 	return resp, err
 }
 
-// upgrade raises the shard to version 3 once the upgrade to it is final. A member that is down can delay the answer.
+// upgrade raises the shard to version 3, which moves expiring keys exactly, and reports whether it has that version.
 func (r *replica) upgrade(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	return r.handle.Upgraded(base.V3) && r.handle.RequireFor(ctx, base.V3, "a move of expiring keys (automatic)") == nil
+	return r.handle.RequireFor(ctx, base.V3, "a move of expiring keys (automatic)") == nil
 }
 
 // startTiming makes the shard keep idempotency keys for their window, once the upgrade to version 6 is final.

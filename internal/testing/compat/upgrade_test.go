@@ -32,7 +32,7 @@ const (
 	build   = raftgroup.FeatureLevel
 	current = upgrade.LastGated
 	earlier = current - 1
-	// keepAliveLevel is the first level with an automatic raise that waits for the final level.
+	// keepAliveLevel is what KeepAlive needs. Release 0.13 is final at that level.
 	keepAliveLevel = 3
 	// settle is enough for a change to reach all nodes, and for their answer to do so.
 	settle = 5 * time.Second
@@ -157,7 +157,7 @@ func TestNewClusterIsFinal(t *testing.T) {
 // The program uses every feature of the earlier release, and so sets off every automatic raise.
 func TestUnchangedProgramStaysAtTheEarlierLevel(t *testing.T) {
 	long.Only(t)
-	runFrom(t, keepAliveLevel-1, 3, func(t *testing.T, c *cluster) {
+	run(t, 3, func(t *testing.T, c *cluster) {
 		ctx := t.Context()
 		c.restartAt(build, 0, 1, 2)
 		set := rig.Must(specimen.Open(ctx, c.Node(0), time.Minute))(t)
@@ -169,10 +169,11 @@ func TestUnchangedProgramStaysAtTheEarlierLevel(t *testing.T) {
 				rig.Must(store.Put(ctx, string(rune('0'+key)), 1, sharded.WithTTL(30*time.Second)))(t)
 			}
 			rig.Is(t, errors.Join(set.Write(ctx, label), set.Grow(ctx), level2.Write(ctx, label), level2.KeepAlive(ctx), rig.Err(store.AddShard(ctx))), nil)
+			raisesLog(t, c.Node(0))
 			time.Sleep(settle)
 			raised := make(map[string]bool)
 			for _, s := range c.survey(0).Structures {
-				if *s.Level >= keepAliveLevel {
+				if *s.Level >= current {
 					raised[s.Kind] = true
 				}
 			}
@@ -183,16 +184,15 @@ func TestUnchangedProgramStaysAtTheEarlierLevel(t *testing.T) {
 		}
 		status := c.survey(1)
 		rig.Equal(t, status.Health, clusterstatus.Healthy)
-		c.expectText(status.Upgrade.Rollback, "can go back to a release of feature level 2")
+		c.expectText(status.Upgrade.Rollback, "can go back to a release of feature level 5")
 		c.expectText(status.Upgrade.Next, "becomes final at 2000-01-08")
 
 		rig.Is(t, copycat.FinalizeUpgrade(ctx, c.Node(1)), nil)
 		c.expectFinal(current)
 		if raised := use("then final"); len(raised) != 2 {
-			t.Errorf("the final upgrade has raised %v, want a map and a shard", raised)
+			t.Errorf("the final upgrade has raised %v, want an event log and a shard", raised)
 		}
 		c.expectText(c.survey(2).Upgrade.Rollback, "cannot go back", "an operator finalized")
-		rig.Equal(t, c.logged("Lease.KeepAlive (automatic)"), 1)
 	})
 }
 
@@ -203,14 +203,15 @@ func TestNewerFeatureEndsTheRollback(t *testing.T) {
 		rig.Must(q.PutOnce(t.Context(), "a", 1))(t)
 		rig.Must(q.PutOnce(t.Context(), "b", 1))(t)
 		rig.Equal(t, c.logged("cause=Queue.PutOnce"), 1)
-		rig.Equal(t, keepAlive(t, c.Node(0)), keepAliveLevel-1)
+		rig.Equal(t, raisesLog(t, c.Node(0)), false)
 		u := c.survey(0).Upgrade
 		rig.Equal(t, u.RollbackLevel, keepAliveLevel)
 		c.expectText(u.Rollback, "newer feature in jobs")
+		rig.Equal(t, keepAlive(t, c.Node(0)), keepAliveLevel) // only a level above the last release's waits
 		c.expectFinal(keepAliveLevel - 1)
 
 		c.pass(upgrade.Week)
-		rig.Equal(t, keepAlive(t, c.Node(0)), keepAliveLevel)
+		rig.Equal(t, raisesLog(t, c.Node(0)), true)
 	})
 }
 

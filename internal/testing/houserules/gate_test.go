@@ -10,25 +10,14 @@ import (
 	"testing"
 )
 
-// gatedName matches the feature levels and format versions from 3 on, and the calls that say what the nodes support
+// gatedName matches the feature levels and format versions from 6 on, and the calls that say what the nodes support
 // without regard to an open upgrade.
-var gatedName = regexp.MustCompile(`^((V|Level)([3-9]|\d\d+)|MaxLevel|newestVersion|AvailableFeatureLevel|AvailableLevel|ClusterLevel|RequireFeatureLevel)$`)
+var gatedName = regexp.MustCompile(`^((V|Level)([6-9]|\d\d+)|MaxLevel|newestVersion|AvailableFeatureLevel|AvailableLevel|ClusterLevel|RequireFeatureLevel)$`)
 
 // ungated lists the functions that may use such a name without calling Upgraded, each with the reason why it
 // cannot end the rollback of an unchanged program.
 var ungated = map[string]string{
-	"structures/queue.PutOnce":           "the program calls it",
-	"structures/eventlog.changeConsumer": "only for CommitOffset, which the program calls",
-	"structures/queue.versionOf":         "only for PutOnce, which the program calls",
-	"structures/eventlog.consume":        "the program calls Consume",
-	"structures/eventlog.register":       "only for Consume, which the program calls",
-	"structures/eventlog.store":          "only for Consume, which the program calls",
-	"structures/kv.round":                "only after raise has passed the gate",
-	"structures/kv.renew":                "only after raise has passed the gate",
-	"structures/internal/shard.Version":  "a chunk holds keys only after replica.upgrade has passed the gate, and a move raises only to its source's version",
-
-	"structures/internal/base.VersionFor":   "only for a large value, which the program writes",
-	"structures/internal/base.applyVersion": "it only applies",
+	"structures/internal/shard.Version": "a move raises only to its source's version",
 
 	"structures/internal/base.RequireFor": "its callers name the version",
 	"structures/internal/base.open":       "it refuses newer versions",
@@ -47,12 +36,10 @@ var ungated = map[string]string{
 	"raftgroup/internal/hostenv.ClusterLevel":        "it only reports",
 	"raftgroup.FeatureLevel":                         "it only reports",
 	"raftgroup/internal/grouplog.stateVersion":       "it is the newest version that the decoder reads",
-	"raftgroup/internal/grouplog.voterListLevel":     "the program sets the list",
 	"raftgroup/internal/grouplog.applyLevel":         "it refuses newer levels",
-	"raftgroup/internal/grouplog.MinPeerLevel":       "it raises nothing",
 }
 
-// Every function that can use feature level 3 or a later one asks Handle.Upgraded first, or is listed in ungated.
+// Every function that can use feature level 6 or a later one asks Handle.Upgraded first, or is listed in ungated.
 // So a new automatic raise cannot bypass the gate unnoticed.
 func TestAutomaticRaisesPassTheGate(t *testing.T) {
 	t.Parallel()
@@ -61,7 +48,7 @@ func TestAutomaticRaisesPassTheGate(t *testing.T) {
 		for _, name := range bypasses(s.file) {
 			found[s.pkg+"."+name] = true
 			if ungated[s.pkg+"."+name] == "" {
-				t.Errorf("%s: %s can use a feature level above 2, and does not call Handle.Upgraded. "+
+				t.Errorf("%s: %s can use a feature level above 5, and does not call Handle.Upgraded. "+
 					"If the program has not asked for the feature, call that first. Otherwise list the function in ungated.", s.name, name)
 			}
 		}
@@ -76,15 +63,15 @@ func TestAutomaticRaisesPassTheGate(t *testing.T) {
 func TestBypassesAreFound(t *testing.T) {
 	t.Parallel()
 	file, err := parser.ParseFile(token.NewFileSet(), "planted.go", `package planted
-		const next = base.V4
-		func gated()      { if h.Upgraded(base.V3) { h.Require(ctx, base.V3) } }
+		const next = base.V7
+		func gated()      { if h.Upgraded(base.V6) { h.Require(ctx, base.V6) } }
 		func tried()      { if h.TryUpgrade(ctx, base.V6, "") { h.ProposeAs(ctx, base.V6, command) } }
-		func earlier()    { h.Require(ctx, base.V2) }
-		func direct()     { h.ProposeAs(ctx, base.V3, command) }
-		func lowerGate()  { if h.Upgraded(base.V3) { h.Require(ctx, base.V4) } }
+		func earlier()    { h.Require(ctx, base.V4) }
+		func direct()     { h.ProposeAs(ctx, base.V6, command) }
+		func lowerGate()  { if h.Upgraded(base.V6) { h.Require(ctx, base.V7) } }
 		func aliased()    { h.Require(ctx, next) }
-		func available()  { if sub.AvailableFeatureLevel() > 2 { use() } }
-		func engine()     { r.raise(g, grouplog.Level4) }`, 0)
+		func available()  { if sub.AvailableFeatureLevel() > 5 { use() } }
+		func engine()     { r.raise(g, grouplog.Level6) }`, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

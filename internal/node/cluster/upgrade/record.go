@@ -1,8 +1,8 @@
 // Package upgrade keeps the cluster's final level, which gates the automatic raises of structures' feature levels.
 // Until an upgrade is final, an unchanged program writes nothing that the earlier release cannot read.
 //
-// The final level only rises. Each node stores it in node.json and publishes it in gossip, where older builds
-// ignore it, and adopts the highest value that it sees. The operator's hold and the start of the week spread in the
+// The final level only rises. Each node stores it in node.json and publishes it in gossip, and adopts
+// the highest value that it sees. The operator's hold and the start of the week spread in the
 // same way. A catalog command would not do, because it would itself end the rollback.
 package upgrade
 
@@ -15,7 +15,8 @@ import (
 )
 
 const (
-	// Ungated is the highest level whose automatic raises were released without a gate. Epochs depend on them.
+	// Ungated is the lowest final level: that of a node that has yet to join, and of the oldest stored directories.
+	// Release 0.13 adopts what this node publishes, and holds back its raises above that.
 	Ungated = 2
 	// LastGated is the highest level that has an automatic raise. Only a program's own use raises a structure above it,
 	// so an upgrade from a release of this level has nothing to finalize. Raise it with the next automatic feature.
