@@ -27,6 +27,8 @@
 //   - keys.go: encryption, which can be optional, and its keys.
 //   - sockets.go: UDP and TCP for memberlist.
 //   - routes.go, names.go, seeds.go, packets.go: nodes with a single port, which may be known only by name.
+//   - pods.go, forward.go, fleet.go: NonVoting nodes, which keep no connections to each other.
+//   - verdicts.go: deaths that are checked before they are believed.
 //
 // # Membership
 //
@@ -105,7 +107,8 @@
 //     beyond its prefix, and gets pages of at most 128 KiB, 512 KiB per request, by
 //     ascending sequence, so that it can go on from where it stopped. A holder
 //     serves its own prefix only; hence whoever has all sequences has what the
-//     owner has, whatever came from whom in whatever order.
+//     owner has, whatever came from whom in whatever order. A NonVoting node asks
+//     a voting one first for the list of another NonVoting node.
 //
 // What is dropped, and when (keep: LAN 10 minutes, WAN 30):
 //
@@ -130,7 +133,7 @@
 // # Wire format
 //
 // A message is a version byte (1), a kind byte, and the protobuf message of that
-// kind in package gossippb: Hello (push/pull state, and in part as a reminder, in a
+// kind in package gossippb: Hello (push/pull state, and in part as a reminder or farewell, in a
 // packet), Delta (packet), Want and Page (stream). An echo and its reply (packets) hold
 // the ClusterID, the sender's NodeID and padding instead. Unknown kinds and unknown fields
 // are skipped: that is a minor version. Another version byte is ErrVersion: such a

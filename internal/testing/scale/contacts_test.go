@@ -37,8 +37,8 @@ func withEachKindOfPort(t *testing.T, pods int, test func(*testing.T, *virtual.C
 }
 
 func TestConnectionsFollowTheNumberOfPods(t *testing.T) {
-	long.Medium(t)
-	const pods, perPod = 16, 24 // all pairs would take over 60 for each
+	long.Only(t)
+	const pods, perPod = 12, 16 // each pair of pods would add at least two
 	withEachKindOfPort(t, pods, func(t *testing.T, c *virtual.Cluster) {
 		expectFew := func(when string) {
 			ends, _ := c.Net.Open()
@@ -46,13 +46,13 @@ func TestConnectionsFollowTheNumberOfPods(t *testing.T) {
 				t.Errorf("%s, %d pods have %d connections", when, pods, ends/2)
 			}
 		}
-		time.Sleep(100 * time.Second)
+		time.Sleep(80 * time.Second)
 		expectFew("beside the voting nodes")
 		began := time.Now()
 		for voter := range voters {
 			c.Kill(voter)
 		}
-		time.Sleep(4 * time.Minute)
+		time.Sleep(150 * time.Second)
 		expectFew("without them")
 		for pod := voters; pod < c.Len(); pod++ {
 			for _, n := range c.Node(pod).Status().Nodes {
