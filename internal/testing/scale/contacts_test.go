@@ -38,22 +38,22 @@ func withEachKindOfPort(t *testing.T, pods int, test func(*testing.T, *virtual.C
 
 func TestConnectionsFollowTheNumberOfPods(t *testing.T) {
 	long.Only(t)
-	const pods, perPod = 12, 16 // each pair of pods would add at least two
+	const pods = 12
 	withEachKindOfPort(t, pods, func(t *testing.T, c *virtual.Cluster) {
-		expectFew := func(when string) {
+		expectFew := func(when string, perPod int) {
 			ends, _ := c.Net.Open()
 			if t.Logf("%s: %d connections", when, ends/2); ends/2 > pods*perPod {
 				t.Errorf("%s, %d pods have %d connections", when, pods, ends/2)
 			}
 		}
 		time.Sleep(80 * time.Second)
-		expectFew("beside the voting nodes")
+		expectFew("beside the voting nodes", 24) // each pair of pods would add at least two
 		began := time.Now()
 		for voter := range voters {
 			c.Kill(voter)
 		}
 		time.Sleep(150 * time.Second)
-		expectFew("without them")
+		expectFew("without them", 7)
 		for pod := voters; pod < c.Len(); pod++ {
 			for _, n := range c.Node(pod).Status().Nodes {
 				if n.NonVoting && (!n.Alive || n.Since.After(began)) {

@@ -3,6 +3,7 @@ package hostenv
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -73,6 +74,8 @@ type lateGossip struct {
 	arrives time.Time
 }
 
+func (lateGossip) Nodes() []api.Node { return nil }
+
 func (g lateGossip) Holders(id.Structure) []id.Node {
 	if time.Now().Before(g.arrives) {
 		return []id.Node{{1}}
@@ -93,4 +96,23 @@ func TestHolderIsAskedAsSoonAsGossipNamesIt(t *testing.T) {
 			t.Errorf("node %s after %v: %v", got, took, err)
 		}
 	})
+}
+
+// fleet has one voting node, and three NonVoting ones.
+type fleet struct{ api.Directory }
+
+func (fleet) Nodes() []api.Node {
+	return []api.Node{{ID: id.Node{1}, NonVoting: true}, {ID: id.Node{2}, NonVoting: true}, {ID: id.Node{3}, NonVoting: true}, {ID: leader}}
+}
+
+func TestPodAsksOnlyOneOtherPodForTheLeader(t *testing.T) {
+	t.Parallel()
+	holders, members := []id.Node{{2}, {3}}, []id.Node{{3}, leader}
+	for self, want := range map[id.Node][]id.Node{{1}: {follower, {2}, leader}, leader: {follower, {2}, {3}, {3}, leader}} {
+		e := New(Config{Node: self, Clock: election{}, Directory: fleet{}})
+		if got := e.possibleLeaders(follower, holders, members); !slices.Equal(got, want) {
+			t.Errorf("node %s asks %v, want %v", self, got, want)
+		}
+		e.Stop()
+	}
 }

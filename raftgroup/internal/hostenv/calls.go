@@ -36,11 +36,22 @@ func (e *Env) AskWithin(ctx context.Context, timeout time.Duration, node id.Node
 // AskLeader asks the leader of a structure's group, on another node: the one that is known,
 // any holder that gossip knows, or more.
 func (e *Env) AskLeader(s id.Structure, hint *id.Node, method uint16, req, resp wire.ProtoMessage, more ...id.Node) error {
-	nodes := func() []id.Node { return slices.Concat([]id.Node{*hint}, e.Directory.Holders(s), more) }
+	nodes := func() []id.Node { return e.possibleLeaders(*hint, e.Directory.Holders(s), more) }
 	leader, err := e.AskListed(e.Ctx, nodes, e.Node, method, req, resp)
 	if err != nil {
 		return fmt.Errorf("structure %s: %w", s, err)
 	}
 	*hint = leader
 	return nil
+}
+
+// possibleLeaders lists the nodes to ask. A NonVoting node leaves out its own kind, or all pods would connect to each
+// other while a group has no leader. It keeps the first holder, since a NonVoting node can lead after a recovery.
+func (e *Env) possibleLeaders(hint id.Node, holders, more []id.Node) []id.Node {
+	credible := min(len(holders), 1)
+	others := slices.Concat(holders[credible:], more)
+	if e.IsClient(e.Node) {
+		others = slices.DeleteFunc(others, e.IsClient)
+	}
+	return slices.Concat([]id.Node{hint}, holders[:credible], others)
 }
