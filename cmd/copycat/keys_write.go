@@ -38,8 +38,6 @@ func refusalOf(row inquiry.Row) error {
 	switch row.Refusal {
 	case inquiry.Conflict:
 		return exitError{&kv.ConflictError{Key: row.Key, Revision: row.Number}, exitConflict}
-	case inquiry.Contended:
-		return exitError{fmt.Errorf("%w: key %q keeps changing; -keep-ttl, -ttl or -clear-ttl overwrites it without a check", kv.ErrConflict, row.Key), exitConflict}
 	case inquiry.HasLifetime:
 		lifetime := "expires at " + row.Time.UTC().Format(time.RFC3339)
 		if row.Lease != 0 {
@@ -86,7 +84,7 @@ func putKey(ctx context.Context, t *task) error {
 	} else if err != nil {
 		return err
 	}
-	t.raising = len(req.Value) > structures.MaxValueBytes || edit.Keep || edit.Lease != 0 || edit.Fence != ""
+	t.raising = true // at most to level 4, which ends no rollback
 	return askKeys(ctx, t, req, func(row inquiry.Row) error {
 		if err := refusalOf(row); err != nil {
 			return err

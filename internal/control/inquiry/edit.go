@@ -12,12 +12,11 @@ type Edit struct {
 	Token       uint64 // of Fence
 }
 
-// Refusal says why an edit has changed nothing. Its row describes the key, except after Contended.
+// Refusal says why an edit has changed nothing. Its row describes the key.
 type Refusal uint8
 
 // The refusals.
 const (
 	Conflict    Refusal = iota + 1 // the key does not have Edit.Revision
 	HasLifetime                    // the put would drop it unasked
-	Contended                      // the key has changed after each check of its lifetime
 )

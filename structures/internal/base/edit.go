@@ -6,7 +6,7 @@ import (
 )
 
 // maxEditAttempts bounds how often an edit checks a key that other writers keep changing.
-const maxEditAttempts = 32
+const maxEditAttempts = 4
 
 // Editor is a map or a sharded store that answers one put or deletion.
 type Editor struct {
@@ -58,5 +58,8 @@ func (e Editor) edit(req inquiry.Request) (inquiry.Row, error) {
 			return key, nil
 		}
 	}
-	return inquiry.Row{Refusal: inquiry.Contended}, nil
+	// The key had no lifetime at the last check. If it has just got one, the put keeps that.
+	edit = req.Edit
+	edit.Keep = edit.Keep || guardsLifetime
+	return e.Write(edit)
 }

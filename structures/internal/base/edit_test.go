@@ -21,7 +21,7 @@ func TestEditorJudgesTheCurrentKey(t *testing.T) {
 		"only the local copy has the lease":  {local: leased, current: inquiry.Row{Number: 3}, barriers: 1},
 		"the local copy lacks the revision":  {local: permanent, current: leased, edit: inquiry.Edit{Compare: true, Revision: 2, Keep: true}, barriers: 1},
 		"the revision is outdated":           {local: permanent, current: leased, edit: inquiry.Edit{Compare: true, Revision: 1}, want: inquiry.Conflict, barriers: 1},
-		"the key keeps changing":             {local: permanent, current: permanent, busy: true, want: inquiry.Contended, barriers: maxEditAttempts - 1},
+		"the key keeps changing":             {local: permanent, current: permanent, busy: true, barriers: maxEditAttempts - 1},
 		"a chosen lifetime needs no compare": {local: leased, current: leased, busy: true, edit: inquiry.Edit{Clear: true}},
 	} {
 		barriers, writes := 0, 0
@@ -39,6 +39,9 @@ func TestEditorJudgesTheCurrentKey(t *testing.T) {
 				}
 				if edit.Compare && edit.Revision != test.current.Number {
 					return inquiry.Row{Refusal: inquiry.Conflict}, nil
+				}
+				if !edit.Compare && !edit.Keep && !edit.Clear {
+					t.Errorf("%s: the write may drop a lifetime unasked", name)
 				}
 				writes++
 				return inquiry.Row{}, nil
