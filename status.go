@@ -65,8 +65,8 @@ type ArchiveStatus struct {
 type UpgradeStatus struct {
 	// Open says that this build has automatic features above FinalLevel.
 	Open bool
-	// FinalLevel is the feature level up to which CopyCat raises structures by itself. The cluster can go back to a
-	// release of that level, unless the program has raised a structure above it.
+	// FinalLevel is the feature level up to which the upgrade is final. While that is at most the last release's level,
+	// the cluster can go back to that release, unless the program has raised a structure above it.
 	FinalLevel uint32
 	// Held: see [HoldUpgrade].
 	Held bool

@@ -16,7 +16,7 @@ func TestUpgradeOfANewCluster(t *testing.T) {
 	expectCommand(t, "", 0, `{"open":false,"final_level":6,"rollback_level":6,"held":false,`, "upgrade", "-finalize", "-json", dir)
 }
 
-// A restored cluster is final only as far as its structures are, so the release that wrote the backup can still run it.
+// A restored cluster is final only as far as its structures are, so the last release can still run it.
 func TestUpgradeOfARestoredCluster(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "data")
@@ -26,7 +26,7 @@ func TestUpgradeOfARestoredCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cc.Shutdown()
-	expectCommand(t, "", 0, "can go back to a release of feature level 2", "status", dir)
+	expectCommand(t, "", 0, "can go back to a release of feature level 5", "status", dir)
 	expectCommand(t, "", 0, "The upgrade is held", "upgrade", "-hold", dir)
 	expectCommand(t, "", 0, "The upgrade becomes final at", "upgrade", "-resume", dir)
 	expectCommand(t, "", 0, "because an operator finalized the upgrade", "upgrade", "-finalize", dir)

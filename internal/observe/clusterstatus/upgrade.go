@@ -31,8 +31,12 @@ type Upgrade struct {
 	Next     string `json:"next"`
 }
 
-// maxUpgradeNames bounds the names in a sentence.
-const maxUpgradeNames = 5
+const (
+	// maxUpgradeNames bounds the names in a sentence.
+	maxUpgradeNames = 5
+	// lastReleaseLevel is the lowest level to which this build can be rolled back, however low the final level is.
+	lastReleaseLevel = 5
+)
 
 func someOf(names []string) string {
 	if more := len(names) - maxUpgradeNames; more > 0 {
@@ -45,13 +49,14 @@ func describeUpgrade(f *UpgradeFacts, c *Cluster) *Upgrade {
 	if f == nil {
 		return nil
 	}
-	u := &Upgrade{Open: f.Final < f.Level, FinalLevel: f.Final, RollbackLevel: f.Final, Held: f.Held, FinalizesAt: f.Due}
+	lowest := max(f.Final, lastReleaseLevel)
+	u := &Upgrade{Open: f.Final < f.Level, FinalLevel: f.Final, RollbackLevel: lowest, Held: f.Held, FinalizesAt: f.Due}
 	var raised, silent []string
 	for _, s := range c.Structures {
 		switch name := cmp.Or(s.Name, s.ID); {
 		case s.Level == nil && s.State == NoQuorum:
 			silent = append(silent, name)
-		case s.Level != nil && *s.Level > f.Final:
+		case s.Level != nil && *s.Level > lowest:
 			u.RollbackLevel, raised = max(u.RollbackLevel, *s.Level), append(raised, name)
 		}
 	}
@@ -62,7 +67,7 @@ func describeUpgrade(f *UpgradeFacts, c *Cluster) *Upgrade {
 	case !u.Open:
 		u.Rollback = fmt.Sprintf("The cluster can run any release of feature level %d. It cannot go back further, because %s.", f.Final, f.Cause)
 	default:
-		u.Rollback = fmt.Sprintf("The cluster can go back to a release of feature level %d, until the upgrade is final or the program uses a newer feature.", f.Final)
+		u.Rollback = fmt.Sprintf("The cluster can go back to a release of feature level %d, until the upgrade is final or the program uses a newer feature.", lowest)
 	}
 	if u.Open && len(silent) > 0 {
 		u.Rollback += " The level of " + someOf(silent) + " is unknown, and may prevent a rollback."

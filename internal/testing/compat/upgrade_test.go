@@ -196,7 +196,7 @@ func TestUnchangedProgramStaysAtTheEarlierLevel(t *testing.T) {
 	})
 }
 
-func TestNewerFeatureEndsTheRollback(t *testing.T) {
+func TestFeaturesOfTheLastReleaseKeepTheRollback(t *testing.T) {
 	runFrom(t, keepAliveLevel-1, 1, func(t *testing.T, c *cluster) {
 		c.restartAt(build, 0)
 		q := rig.Must(queue.Open[int](t.Context(), c.Node(0), "jobs"))(t)
@@ -205,8 +205,8 @@ func TestNewerFeatureEndsTheRollback(t *testing.T) {
 		rig.Equal(t, c.logged("cause=Queue.PutOnce"), 1)
 		rig.Equal(t, raisesLog(t, c.Node(0)), false)
 		u := c.survey(0).Upgrade
-		rig.Equal(t, u.RollbackLevel, keepAliveLevel)
-		c.expectText(u.Rollback, "newer feature in jobs")
+		rig.Equal(t, u.RollbackLevel, earlier)
+		c.expectText(u.Rollback, "can go back to a release of feature level 5")
 		rig.Equal(t, keepAlive(t, c.Node(0)), keepAliveLevel) // only a level above the last release's waits
 		c.expectFinal(keepAliveLevel - 1)
 

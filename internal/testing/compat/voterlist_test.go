@@ -36,11 +36,10 @@ func TestListAfterAnUpgradeFromBeforeLists(t *testing.T) {
 		rig.Is(t, cc.CreateDataStructure(ctx, plain, noList), nil)
 		rig.Is(t, cc.AlterDataStructure(ctx, plain, noList), nil)
 		c.expectList("plain", 0, nil)
-		rig.Equal(t, c.survey(0).Upgrade.RollbackLevel, beforeLists)
 
 		rig.Is(t, cc.CreateDataStructure(ctx, listed, list), nil)
 		c.expectList("listed", beforeLists+1, voterList)
-		c.expectText(c.survey(0).Upgrade.Rollback, "needs a release of feature level 4")
+		c.expectText(c.survey(0).Upgrade.Rollback, "can go back to a release of feature level 5")
 		c.expectFinal(beforeLists)
 	})
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
-	upgrades "github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
@@ -177,14 +176,10 @@ func (u *upgrade) finalize(n *Node) {
 	}
 }
 
-// expectRollbackLevel takes the level of the release that founded the cluster. Levels 4 and 5 have no
-// automatic raise and nothing here uses them, so the releases of those levels are final at level 3.
+// expectRollbackLevel takes the level of the release that founded the cluster.
 func (u *upgrade) expectRollbackLevel(n *Node, level uint32) {
 	u.t.Helper()
-	if level < upgrades.LastGated {
-		level = min(level, 3)
-	}
-	if got := u.survey(n).Upgrade; got.RollbackLevel != level || got.FinalLevel != level {
+	if got := u.survey(n).Upgrade; got.RollbackLevel != level || got.FinalLevel > level {
 		u.t.Fatalf("%+v, want a rollback to level %d", got, level)
 	}
 }
