@@ -86,7 +86,6 @@ type member struct {
 	alive    bool
 	since    time.Time
 	list     uint64    // the memberlist that told of it last
-	departed bool      // its process has said farewell, which later events about that process do not undo
 	silentAt time.Time // when it last failed to answer Responds; zero: it has answered since
 }
 

@@ -20,7 +20,6 @@ type nodeEvent struct {
 	identity identity
 	address  netip.AddrPort
 	list     uint64 // the memberlist that says so
-	departed bool   // a farewell says so instead
 }
 
 // inbox takes what memberlist's callbacks bring to the loop. The callbacks run

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -86,7 +87,7 @@ func (t *tracker) takeEvent(e nodeEvent) {
 	}
 	t.release(e.node)
 	switch {
-	case known && m.departed && e.identity.incarnation <= m.identity.incarnation:
+	case t.hasDeparted(e.node, e.identity.incarnation):
 		return
 	case e.alive:
 		if err := t.directory.setAlive(e.node, e.identity.incarnation, t.elapsed(now)); err != nil {
@@ -108,7 +109,7 @@ func (t *tracker) takeEvent(e nodeEvent) {
 		m.since = now
 	}
 	m.identity, m.address, m.alive, m.list = e.identity, e.address, e.alive, e.list
-	m.departed, m.silentAt = e.departed, time.Time{}
+	m.silentAt = time.Time{}
 	if m.alive && !before.alive && !m.identity.nonVoting {
 		signal(t.voterAppeared)
 	}
@@ -316,6 +317,7 @@ func (t *tracker) expire() {
 	}
 	t.mu.Unlock()
 	t.contacts.expire(now, t.timing.forget)
+	maps.DeleteFunc(t.departures, func(_ id.Node, d departure) bool { return now.Sub(d.at) >= t.timing.keep })
 }
 
 // broadcast queues a delta, new or relayed, for memberlist's packets. b is kept.

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"net/netip"
 	"time"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
 // A pod, that is a NonVoting node, relies on the voting nodes for what broadcasts do slowly or miss. It exchanges states
@@ -105,13 +107,34 @@ func (g *Gossip) leaveThrough(voters []netip.AddrPort) error {
 	return nil
 }
 
+// departure is the end of a process that has said farewell. Later events about that process do not undo it.
+type departure struct {
+	incarnation uint64
+	at          time.Time
+}
+
+func (t *tracker) hasDeparted(node id.Node, incarnation uint64) bool {
+	d, found := t.departures[node]
+	return found && incarnation <= d.incarnation
+}
+
+// noteDeparture also remembers a node that is not known yet, because the farewell of a short job overtakes its join.
+func (t *tracker) noteDeparture(node id.Node, incarnation uint64) {
+	if m, known := t.member(node); known && m.identity.incarnation <= incarnation {
+		m.identity.incarnation, m.identity.leaving = incarnation, true
+		t.takeEvent(nodeEvent{node: node, identity: m.identity, address: m.address, list: m.list})
+		t.membersChanged()
+	}
+	if len(t.departures) < defaultLimits.nodes {
+		t.departures[node] = departure{incarnation, time.Now()}
+	}
+}
+
 // takeFarewell notes that a pod has left. memberlist's event would not tell that from a failure, if it overtakes the
 // pod's last metadata. So a voting node that hears the farewell from the pod itself passes it on to all members.
 func (t *tracker) takeFarewell(h hello) {
-	if m, known := t.member(h.node); known && !m.departed && m.identity.incarnation <= h.incarnation {
-		m.identity.incarnation, m.identity.leaving = h.incarnation, true
-		t.takeEvent(nodeEvent{node: h.node, identity: m.identity, address: m.address, list: m.list, departed: true})
-		t.membersChanged()
+	if !t.hasDeparted(h.node, h.incarnation) {
+		t.noteDeparture(h.node, h.incarnation)
 	}
 	if isFirstHand := h.instance != 0; !isFirstHand || t.config.NonVoting {
 		return

@@ -99,6 +99,28 @@ func TestFarewellHoldsForOneProcess(t *testing.T) {
 	}
 }
 
+// A job that leaves right after its start is gone before the broadcast of its join has reached every node.
+func TestFarewellThatOvertakesTheJoinHolds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		g, job := newGossip(testConfig(0)), testNode(1)
+		defer g.cancel()
+		isListedAfterEvent := func(alive bool) bool {
+			g.tracker.takeEvent(nodeEvent{node: job, alive: alive, identity: identity{incarnation: 1, nonVoting: true}})
+			_, listed := g.Node(job)
+			return listed
+		}
+		g.tracker.takeHello(hello{sender: sender{node: job}, incarnation: 1, departed: true})
+		if isListedAfterEvent(true) || isListedAfterEvent(false) {
+			t.Error("a process that has left is shown as running, or as failed")
+		}
+		time.Sleep(g.timing.keep)
+		if g.tracker.expire(); !isListedAfterEvent(true) {
+			t.Error("the farewell is never forgotten")
+		}
+	})
+}
+
 // No packet passes, so only push/pulls bring news.
 func TestPodCatchesUpOnAJoinThatItHasMissed(t *testing.T) {
 	t.Parallel()

@@ -27,8 +27,9 @@ type tracker struct {
 	superseded time.Time // when the own list last superseded a foreign version; likewise
 	followed   uint64    // the memberlist whose events count; likewise
 
-	held    map[id.Node]*verdict // deaths that are not believed yet; likewise
-	waiting map[id.Node]request  // requests that cannot be answered yet; likewise
+	held       map[id.Node]*verdict  // deaths that are not believed yet; likewise
+	waiting    map[id.Node]request   // requests that cannot be answered yet; likewise
+	departures map[id.Node]departure // recent farewells; likewise
 
 	// mu guards what follows. Nothing is called under it but the directory.
 	mu        sync.RWMutex
@@ -44,7 +45,7 @@ type tracker struct {
 func newTracker(e *env, udp *udpWatch, appeal func(context.Context, nodeEvent)) *tracker {
 	t := &tracker{
 		env: e, udp: udp, inbox: newInbox(), appeal: appeal, voterAppeared: make(chan struct{}, 1),
-		held: make(map[id.Node]*verdict), waiting: make(map[id.Node]request),
+		held: make(map[id.Node]*verdict), waiting: make(map[id.Node]request), departures: make(map[id.Node]departure),
 		queue: &memberlist.TransmitLimitedQueue{
 			RetransmitMult: e.config.Profile.memberlist().RetransmitMult,
 			NumNodes:       func() int { return 1 + int(e.contacts.alive.Load()) },
