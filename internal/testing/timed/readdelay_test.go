@@ -399,19 +399,6 @@ func TestShortReadDelayNamesOneThatWouldDo(t *testing.T) {
 	})
 }
 
-// newPlain returns a function that commits a change through channels, which need no feature level.
-func newPlain(c *cluster, node int) func() {
-	sub, err := c.Nodes[node].Host.Subscribe(api.SubscriptionConfig{Structure: c.structure, Provider: func() ([]byte, error) { return nil, nil }})
-	c.must(err)
-	return func() {
-		sub.Propose() <- []byte("x")
-		for <-sub.Commits() == nil {
-			_, err := sub.Consume()
-			c.must(err)
-		}
-	}
-}
-
 func TestReadDelayOfAGenesisPrecedesTheFirstChange(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		c.structure = c.Born(rig.Structure(10), 3, api.Options{ReadDelay: 2 * time.Second})
