@@ -3,6 +3,7 @@
 package scale
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"slices"
@@ -108,6 +109,27 @@ func TestSurveyWaitsOnlyOnceForADeadPod(t *testing.T) {
 			if isDown := errors.Is(peer.Err, clusterstatus.ErrDown); isDown != (peer.Node.ID == dead) {
 				t.Errorf("node %s: %v", peer.Node.ID, peer.Err)
 			}
+		}
+	})
+}
+
+func TestPodThatStartsWithoutVotingNodesLearnsThePrimaryFromPods(t *testing.T) {
+	long.Medium(t)
+	simulatePods(t, 3, false, func(t *testing.T, c *virtual.Cluster) {
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		if err := copycat.SetPrimaryDataCenter(ctx, c.Node(0), "b"); err != nil {
+			t.Fatal(err)
+		}
+		for voter := range voters {
+			c.Kill(voter)
+		}
+		c.Stop(voters)
+		if err := c.Start(voters); err != nil {
+			t.Fatal(err)
+		}
+		if name, err := copycat.PrimaryDataCenter(ctx, c.Node(voters)); name != "b" || err != nil {
+			t.Errorf("the primary data center is %q: %v", name, err)
 		}
 	})
 }

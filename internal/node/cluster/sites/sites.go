@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -223,14 +224,27 @@ func (s *Service) AwaitSpread(ctx context.Context) (node id.Node, risk string, w
 
 // Primary implements copycat.PrimaryDataCenter.
 func (s *Service) Primary(ctx context.Context) (string, error) {
-	unknown := func(message) bool { return s.learn(statement{}).Index == 0 } // as on a node that has just started
-	if !s.readCatalog() || unknown(message{}) {
-		s.poll(ctx, s.Peers.Contacts, unknown)
+	if !s.readCatalog() || s.isUninformed() {
+		s.poll(ctx, s.informants, func(message) bool { return s.isUninformed() })
 	}
 	if known := s.learn(statement{}); known.Index != 0 {
 		return known.Primary, nil
 	}
 	return "", errors.Join(fmt.Errorf("primary data center: %w", catalog.ErrCatalogUnavailable), ctx.Err())
+}
+
+// isUninformed reports whether this node knows no statement yet, as when it has just started.
+func (s *Service) isUninformed() bool { return s.learn(statement{}).Index == 0 }
+
+// informants are the nodes to ask for the primary data center. The voting nodes may be down, so a NonVoting node
+// that knows nothing yet also asks one of its kind.
+func (s *Service) informants() []gossip.Node {
+	contacts := s.Peers.Contacts()
+	others := slices.DeleteFunc(s.Peers.Live(), func(o gossip.Node) bool { return !o.NonVoting })
+	if self, _ := s.Peers.Known(s.Peers.Self); self.NonVoting && s.isUninformed() && len(others) > 0 {
+		return append(contacts, others[rand.IntN(len(others))])
+	}
+	return contacts
 }
 
 // SetPrimary implements copycat.SetPrimaryDataCenter.
