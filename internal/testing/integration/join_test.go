@@ -66,6 +66,20 @@ func TestNoCluster(t *testing.T) {
 	})
 }
 
+// A full ingress leaves new connections unanswered, and logs nothing. Only a single port can be behind one.
+func TestSilentPeerMayBeAFullIngress(t *testing.T) {
+	t.Parallel()
+	for _, singlePort := range []bool{false, true} {
+		simulate(t, func(t *testing.T) {
+			cfg := testConfig(t, "", silentPeer(t))
+			cfg.JoinTimeout, cfg.SinglePort = time.Second, singlePort
+			if err := refused(t, cfg, copycat.ErrNoCluster); strings.Contains(err.Error(), "ingress") != singlePort {
+				t.Errorf("SinglePort is %v, and the error is: %v", singlePort, err)
+			}
+		})
+	}
+}
+
 // TestPeerByItsOtherPort gives a node the CopyCatPort of a member in the place of its
 // GossipPort, as is easily done: the error says what was mistaken for what.
 func TestPeerByItsOtherPort(t *testing.T) {

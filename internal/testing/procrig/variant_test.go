@@ -145,7 +145,7 @@ func (v *variant) must(t *testing.T) string {
 
 // removeVariants removes what was built, except the cached releases.
 func removeVariants() error {
-	for _, v := range append(variants, lastRelease, tooOld) {
+	for _, v := range append(variants, lastRelease, tooOld, thisBuildOnLAN, lastReleaseOnLAN) {
 		if v.dir != "" {
 			if err := os.RemoveAll(v.dir); err != nil {
 				return err

@@ -43,6 +43,9 @@
 //
 // TestDistantReads (reads_test.go) checks gets that overlap, or that a pod sends through the voter beside it. Its flag is whole.reads.
 //
+// TestFleets (fleet_test.go) has so many pods that its groups quiesce early, and further pods that join and leave together.
+// Its flag is whole.fleets.
+//
 // TestStubProviders and TestLaggingReaders (channels_modes_test.go) check that channels lose no state and skip no change.
 // whole.channels sets their seeds.
 //

@@ -11,6 +11,14 @@ import (
 // runJob starts a non-voting client on a new machine, lets it run the workloads for some seconds, and kills it.
 // It never returns, and nobody removes it.
 func runJob(ctx context.Context, c *client, _ int) {
+	if i, started := startJob(ctx, c); started {
+		virtual.Sleep(ctx, virtual.Between(c.r, 100*ms, 8*second))
+		virtual.Pick(c.r, c.c.Kill, c.c.Crash)(i)
+	}
+}
+
+// startJob starts a non-voting client on a new machine, which no fault strikes.
+func startJob(ctx context.Context, c *client) (machine int, started bool) {
 	i := c.c.Add(func(i int, cfg *copycat.Config) {
 		c.configure(i, cfg)
 		cfg.NonVoting, cfg.BootstrapExpect = true, 0
@@ -25,10 +33,9 @@ func runJob(ctx context.Context, c *client, _ int) {
 		if ctx.Err() == nil && !is(err, copycat.ErrNoCluster) {
 			c.fail("join", "%v", err)
 		}
-		return
+		return i, false
 	}
-	virtual.Sleep(ctx, virtual.Between(c.r, 100*ms, 8*second))
-	virtual.Pick(c.r, c.c.Kill, c.c.Crash)(i)
+	return i, true
 }
 
 // serversRun reports whether all machines run, apart from those of the jobs.

@@ -158,6 +158,8 @@ func (p *plan) nodes() int {
 // nonVoters counts the NonVoting nodes, which follow the others.
 func (p *plan) nonVoters() int {
 	switch {
+	case p.on["fleet"]:
+		return fleetPods
 	case p.on["pods"]:
 		return dataCenters
 	case p.on["non-voter"]:

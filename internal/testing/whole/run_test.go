@@ -124,7 +124,7 @@ func (w *world) disturb() {
 	ctx, cancel := context.WithTimeout(w.t.Context(), w.length)
 	defer cancel()
 	var operators sync.WaitGroup
-	for _, table := range []map[string]operation{operations, regionOperations} {
+	for _, table := range []map[string]operation{operations, regionOperations, fleetOperations} {
 		for name, operation := range table {
 			if w.on[name] {
 				operators.Go(func() { w.operate(ctx, name, operation) })
