@@ -42,12 +42,10 @@ func extras(o *options) []scenario {
 			}},
 		},
 		{
-			name: "fleet", seconds: 20, warmup: 65,
+			name: "fleet", seconds: 15, warmup: 130,
 			about: "Three storage nodes and many NonVoting pods, one process each, over loopback with one port, names, TLS and the WAN profile. Every pod has the same map open. " +
 				"Idle figures are the mean of the pods and the maximum of the storage nodes, without TCP's headers. A pod has joined when it has read the map. Three quarters of the pods leave at once, and the slowest counts.",
-			cases: []preset{{
-				name: "12, 48 and 100 pods", command: "fleet", kind: report.KindFleet, entrants: []entrant{ours}, setup: 10 * time.Minute,
-			}},
+			cases: []preset{fleets("12,48"), fleets("100")}, // all three at once could fill two cores
 		},
 		{
 			name: "sparse", cases: []preset{sparseWrites(etcdUnwatched)}, seconds: 3, warmup: 4,
@@ -58,6 +56,13 @@ func extras(o *options) []scenario {
 		all[i].extra = true
 	}
 	return all
+}
+
+func fleets(pods string) preset {
+	return preset{
+		name: pods + " pods", command: "fleet", flags: []string{"-pods", pods},
+		kind: report.KindFleet, entrants: []entrant{ours}, setup: 10 * time.Minute,
+	}
 }
 
 func againstLastRelease(rows []preset) []preset {
