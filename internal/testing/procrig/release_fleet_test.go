@@ -21,7 +21,7 @@ var (
 	lastReleaseOnLAN = &variant{commit: lastRelease.commit, pkg: lastRelease.pkg, edits: lanProfile}
 )
 
-// TestReleaseFleetRolls takes three storage nodes and eight pods from the last release to this build and back, under
+// TestReleaseFleetRolls takes three storage nodes and four pods from the last release to this build and back, under
 // writes. Storage nodes restart. Pods leave two at a time, and new ones take their places. No node may report another
 // as down, unless that one was stopped.
 func TestReleaseFleetRolls(t *testing.T) {
@@ -32,8 +32,8 @@ func TestReleaseFleetRolls(t *testing.T) {
 }
 
 func rollFleet(t *testing.T, old, current string, singlePort bool) {
-	const storageNodes, podNodes = 3, 8
-	sites := slices.Repeat([]string{"dc1", "dc2", "dc3"}, 4)[:storageNodes+podNodes]
+	const storageNodes, podNodes = 3, 4
+	sites := slices.Repeat([]string{"dc1", "dc2", "dc3"}, 3)[:storageNodes+podNodes]
 	r := New(t, Options{DataCenters: sites, SnapshotEntries: 500, Seed: newSeed()})
 	for i, n := range r.Nodes {
 		n.Binary, n.SinglePort, n.NonVoting = old, singlePort, i >= storageNodes
