@@ -1,6 +1,9 @@
 package wal
 
-import "testing"
+import (
+	"errors"
+	"testing"
+)
 
 // TestCacheIsBoundedInNumber: small entries are many, and leave the cache long before their
 // bytes fill it, the oldest first, of whatever group.
@@ -42,6 +45,51 @@ func TestCacheIsBoundedInNumber(t *testing.T) {
 	write(1)
 	if l.index.cache.bytes > l.opts.CacheBytes {
 		t.Fatalf("%d bytes are cached, at most %d may be", l.index.cache.bytes, l.opts.CacheBytes)
+	}
+}
+
+func TestCachedEntriesReadsNoDisk(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	g := r.group()
+	r.must(Update{Group: g, Entries: entries(g, 1, 3, 1, 10)})
+	r.log.DropCache(g)
+	r.must(Update{Group: g, Entries: entries(g, 4, 6, 1, 10)})
+	for _, c := range []struct {
+		lo, hi, maxBytes uint64
+		want             int
+		err              error
+	}{{3, 7, 1000, 0, nil}, {4, 7, 1000, 3, nil}, {5, 7, 0, 1, nil}, {0, 7, 1000, 0, ErrCompacted}, {1, 8, 1000, 0, ErrUnavailable}} {
+		if got, err := r.log.CachedEntries(g, c.lo, c.hi, c.maxBytes); len(got) != c.want || !errors.Is(err, c.err) {
+			t.Errorf("%+v: got %d entries, %v", c, len(got), err)
+		}
+	}
+	if reads := r.log.Stats().DiskReads; reads > 0 {
+		t.Errorf("%d entries were read from disk", reads)
+	}
+}
+
+// The log has four runs of ten neighboring entries, of which the last one is cached.
+func TestReadEndBoundsTheReads(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, func(o *Options) { o.SegmentSize = 1 << 20 })
+	g, other := r.group(), r.group()
+	for run := range uint64(4) {
+		r.log.DropCache(g)
+		r.must(Update{Group: g, Entries: entries(g, 10*run+1, 10*run+10, 1, 100)})
+		r.must(Update{Group: other, Entries: entries(other, run+1, run+1, 1, 2*spanGap)})
+	}
+	for _, c := range []struct {
+		group, lo, maxBytes uint64
+		maxReads            int
+		want                uint64
+	}{
+		{g, 1, 1 << 20, 1, 11}, {g, 5, 1 << 20, 2, 21}, {g, 1, 1 << 20, 9, 31}, {g, 1, 500, 9, 11},
+		{g, 35, 1 << 20, 9, 36}, {g, 99, 1 << 20, 9, 100}, {other + 1, 1, 1 << 20, 9, 2},
+	} {
+		if got := r.log.ReadEnd(c.group, c.lo, c.maxBytes, c.maxReads); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
 	}
 }
 

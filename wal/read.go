@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"io"
 	"sync"
 
@@ -79,8 +80,37 @@ func (l *Log) EntriesOnce(number, lo, hi, maxBytes uint64) ([]*raftpb.Entry, err
 	return l.entries(number, lo, hi, maxBytes, true)
 }
 
+// CachedEntries is Entries without a disk: it returns no entries if lo is not in the cache.
+func (l *Log) CachedEntries(number, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	p, err := l.index.plan(number, lo, hi, maxBytes, true)
+	l.count.cacheHits.Add(uint64(len(p.cached)))
+	return p.cached, err
+}
+
+// ReadEnd returns the hi at which a read from lo ends if it is to leave out the cached entries, and to take at most
+// maxReads reads of segments. It looks about maxBytes ahead, and reads memory only. The result is above lo.
+func (l *Log) ReadEnd(number, lo, maxBytes uint64, maxReads int) uint64 {
+	l.index.mu.RLock()
+	defer l.index.mu.RUnlock()
+	g := l.index.groups[number]
+	if g == nil {
+		return lo + 1
+	}
+	uncached := cmp.Or(g.cache.first(), g.last()+1)
+	if lo < g.first || lo >= uncached { // the cold store reads a range at once
+		return max(lo+1, uncached)
+	}
+	p := readPlan{places: g.places[lo-g.first : uncached-g.first]}
+	count, bytes := 0, uint64(0)
+	for reads := 0; reads < maxReads && count < len(p.places) && bytes < maxBytes; reads++ {
+		n, size := p.span(count)
+		count, bytes = count+n, bytes+uint64(size)
+	}
+	return lo + uint64(count)
+}
+
 func (l *Log) entries(number, lo, hi, maxBytes uint64, once bool) ([]*raftpb.Entry, error) {
-	p, err := l.index.plan(number, lo, hi, maxBytes)
+	p, err := l.index.plan(number, lo, hi, maxBytes, false)
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +170,7 @@ func (p *readPlan) release() {
 	}
 }
 
-func (x *index) plan(number, lo, hi, maxBytes uint64) (readPlan, error) {
+func (x *index) plan(number, lo, hi, maxBytes uint64, onlyCached bool) (readPlan, error) {
 	p := readPlan{budget: budget{left: maxBytes}}
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -162,7 +192,11 @@ func (x *index) plan(number, lo, hi, maxBytes uint64) (readPlan, error) {
 	}
 	at := lo
 	cached := g.cache.first()
-	if at < g.first && (cached == 0 || at < cached) {
+	onDisk := cached == 0 || at < cached
+	if onDisk && onlyCached {
+		return p, nil
+	}
+	if onDisk && at < g.first {
 		// A read that starts cold ends there: the caller comes again for the rest.
 		p.cold = min(hi, g.first)
 		return p, nil

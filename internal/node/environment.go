@@ -27,6 +27,7 @@ type Environment struct {
 
 	LevelsBehind       uint32 // the node advertises a feature level that much lower, as an earlier release does
 	SlowClockThreshold int    // see raftgroup.Config; 0: its default
+	LogCacheBytes      int64  // see wal.Options.CacheBytes; 0: a share of the memory budget
 }
 
 type environmentKey struct{}

@@ -22,6 +22,8 @@ type LogStore interface {
 	Suspects() []wal.Suspect
 	Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error)
 	EntriesOnce(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error)
+	CachedEntries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error)
+	ReadEnd(group, lo, maxBytes uint64, maxReads int) uint64
 	Term(group, index uint64) (uint64, error)
 	FirstIndex(group uint64) (uint64, error)
 	LastIndex(group uint64) (uint64, error)

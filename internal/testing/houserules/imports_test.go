@@ -50,6 +50,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/keyholder":     {"../grouplog", "../retry", "internal/crypt", "internal/crypt/keys", "raftgroup/api"},
 	"raftgroup/internal/lazymap":       {},
 	"raftgroup/internal/lease":         {"../grouplog", "../hostenv", "../lazymap", "../sched", "../wire", "internal/grouppb", "raftgroup/api"},
+	"raftgroup/internal/logfetch":      {"raftgroup/api"},
 	"raftgroup/internal/liveness":      {"../hostenv", "../lazymap", "../sched", "../wire", "internal/grouppb", "raftgroup/api"},
 	"raftgroup/internal/planner":       {"../grouplog", "internal/placement", "raftgroup/api"},
 	"raftgroup/internal/position":      {},

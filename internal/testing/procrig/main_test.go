@@ -24,6 +24,7 @@ var (
 const rigs = 3
 
 func TestMain(m *testing.M) {
+	slowReadsIfAsked()
 	if code, child := Child(specimenService(), level2Service(), level3Service(), storeService(), mapService(), ledgerService[plainLedger](), ledgerService[notedLedger](), NewService("restore", restoreLevel2), NewService("take snapshot", takeSnapshot), NewService("rotate incomplete", rotateIncomplete)); child {
 		os.Exit(code)
 	}

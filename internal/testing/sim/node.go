@@ -79,7 +79,7 @@ func (n *node) start() error {
 	n.diskDelay = time.Millisecond
 	var err error
 	n.log, err = wal.Open(wal.Options{
-		FS: n.disk(), Dir: "wal", SegmentSize: segmentSize, HotBytes: 4 * segmentSize, ReserveBytes: 1 << 20, CacheBytes: 64 << 10,
+		FS: n.disk(), Dir: "wal", SegmentSize: segmentSize, HotBytes: 4 * segmentSize, ReserveBytes: 1 << 20, CacheBytes: n.s.cacheBytes(),
 		Cold: n.cold, Entropy: n.s.random(n, 1), Logger: n.logger(),
 	})
 	if err != nil {
@@ -136,6 +136,14 @@ func (n *node) start() error {
 		}
 	}
 	return nil
+}
+
+// cacheBytes is the size of the logs' caches. In some runs every read misses.
+func (s *Sim) cacheBytes() int64 {
+	if s.seed%7 < 2 {
+		return 1
+	}
+	return 64 << 10
 }
 
 func (n *node) isDistant(other id.Node) bool {

@@ -1,7 +1,9 @@
 package sim
 
 import (
+	"context"
 	"hash/crc32"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -49,6 +51,18 @@ func (l watchedLog) Submit(updates []wal.Update, done func(error)) {
 		}
 		done(err)
 	})
+}
+
+// Entries implements api.LogStore. A task's read takes as long as a write, and the log may change before the task has
+// the result. A step's read takes no time, because a step cannot wait here.
+func (l watchedLog) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	entries, err := l.Log.Entries(group, lo, hi, maxBytes)
+	if k := l.n.s.sched.running; k != nil {
+		ctx, cancel := tasks{k.n}.Within(context.Background(), l.n.s.between(50*time.Microsecond, l.n.diskDelay))
+		defer cancel()
+		_ = tasks{k.n}.Await(ctx, nil)
+	}
+	return entries, err
 }
 
 // reopened takes down what a process found in its log: what was written before

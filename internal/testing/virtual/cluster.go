@@ -50,6 +50,8 @@ type Options struct {
 	LevelsBehind uint32
 	// SlowClockThreshold replaces that of raftgroup.Config, so that a few structures count as many.
 	SlowClockThreshold int
+	// NoLogCache makes every read of a log miss the cache.
+	NoLogCache bool
 	// Tick is the watchdog's unit of real time. Default: a second.
 	Tick time.Duration
 }
@@ -69,6 +71,7 @@ type Cluster struct {
 
 	snapshotDelay      atomic.Int64 // see DelaySnapshots
 	slowClockThreshold int
+	noLogCache         bool
 
 	adding   sync.Mutex // held by Add
 	mu       sync.Mutex // never held across a wait

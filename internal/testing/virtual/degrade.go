@@ -38,6 +38,10 @@ var Degradations = []Fault{
 	}},
 	{"udp-loss", func(ctx context.Context, c *Cluster, s Strike) { degrade(ctx, c, s, memnet.Quality{NoDatagrams: true}) }},
 	{"clock-step", stepClocks},
+	{"slow-reads", func(ctx context.Context, c *Cluster, s Strike) {
+		c.SlowReads(s.Node, &Volume{PerRead: Pick(s.Rand, time.Millisecond, 5*time.Millisecond, 30*time.Millisecond)})
+		until(ctx, func() { c.SlowReads(s.Node, nil) })
+	}},
 }
 
 func degrade(ctx context.Context, c *Cluster, s Strike, q memnet.Quality) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"path"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +19,30 @@ type disk struct {
 	cold  *wal.MemCold
 	speed atomic.Pointer[speed]
 	fault atomic.Pointer[memfs.FaultFunc]
+	reads atomic.Pointer[Volume]
+}
+
+// Volume is a disk with a cold page cache. It serves one read at a time.
+type Volume struct {
+	PerRead time.Duration // the least time that a read takes
+	PerByte time.Duration
+	Reads   atomic.Int64
+
+	mu   sync.Mutex
+	free time.Time
+}
+
+// CloudVolume makes 3,000 reads and 125 MB a second.
+func CloudVolume() *Volume { return &Volume{PerRead: time.Second / 3000, PerByte: 8 * time.Nanosecond} }
+
+// Queue adds a read, and returns how long it takes until that has ended.
+func (v *Volume) Queue(bytes int64) time.Duration {
+	v.Reads.Add(1)
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	wait := max(time.Until(v.free), 0) + max(v.PerRead, time.Duration(bytes)*v.PerByte)
+	v.free = time.Now().Add(wait)
+	return wait
 }
 
 // speed is how long a sync takes. Ending its context releases the syncs in flight.
@@ -52,6 +77,10 @@ func (d *disk) operate(op memfs.Op, name string, off, n int64) error {
 	}
 	if delay := d.c.snapshotDelay.Load(); delay > 0 && op == memfs.OpCreate && strings.HasPrefix(path.Base(name), "make-") {
 		Sleep(d.speed.Load().ctx, time.Duration(delay))
+	}
+	if v := d.reads.Load(); v != nil && op == memfs.OpRead {
+		Sleep(d.speed.Load().ctx, v.Queue(n))
+		d.c.beat()
 	}
 	if s := d.speed.Load(); op == memfs.OpSync {
 		Sleep(s.ctx, s.sync)
@@ -95,6 +124,12 @@ func (c *Cluster) SlowDisk(i int, d time.Duration) {
 	}
 	c.Note("syncs of node %d take %v", i, d)
 	c.disk(i).setSpeed(d)
+}
+
+// SlowReads has a volume serve the reads of a disk, until the next crash. Nil ends that.
+func (c *Cluster) SlowReads(i int, v *Volume) {
+	c.Note("reads of node %d are slow: %v", i, v != nil)
+	c.disk(i).reads.Store(v)
 }
 
 // DelaySnapshots makes every disk take d to create the file of a new snapshot, which is after the state was captured

@@ -101,6 +101,9 @@ func (c *Cluster) StartContext(ctx context.Context, i int) error {
 		Wall:   func() time.Time { return time.Now().Add(time.Duration(m.offset.Load())) },
 		Lookup: network.lookUp, LevelsBehind: m.behind.Load(), SlowClockThreshold: c.slowClockThreshold,
 	}
+	if c.noLogCache {
+		env.LogCacheBytes = 1
+	}
 	c.mu.Unlock()
 	if c.seed != 0 {
 		env.Entropy = rand.NewChaCha8(sha256.Sum256(fmt.Append(nil, c.seed, " ", p.Name)))

@@ -30,7 +30,7 @@ func run(t *testing.T, opt Options, test func(*testing.T, *Cluster)) {
 	if InBubble() {
 		t.Fatal("a simulation makes its own testing/synctest bubble, and cannot run inside another one: call it directly from the test")
 	}
-	w := &watchdog{c: &Cluster{cuts: map[*cut]bool{}, nodeIDs: map[string]string{}, seed: opt.Seed, slowClockThreshold: opt.SlowClockThreshold}}
+	w := &watchdog{c: &Cluster{cuts: map[*cut]bool{}, nodeIDs: map[string]string{}, seed: opt.Seed, slowClockThreshold: opt.SlowClockThreshold, noLogCache: opt.NoLogCache}}
 	if opt.Log == nil { // the logs follow the failure and the schedule, which they would otherwise bury
 		tail := new(logTail)
 		opt.Log = tail

@@ -117,6 +117,7 @@ func newPlan(seed uint64) *plan {
 		}
 		p.choose(0.22, names)
 	}
+	p.force(p.rand("cache").IntN(5) == 0, "no-cache") // every read of a log misses the cache
 	if p.on["founding-faults"] {
 		p.force(true, "bootstrap-expect")
 	}

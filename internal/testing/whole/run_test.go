@@ -48,7 +48,7 @@ func run(t *testing.T, p *plan) {
 	t.Log(p)
 	log := new(logBuffer)
 	defer log.keepIfFailed(t, p.seed)
-	virtual.Run(t, virtual.Options{Nodes: p.nodes(), Configure: p.configure, Log: log, Seed: p.seed, Found: p.founding(), LevelsBehind: p.levelsBehind()}, func(t *testing.T, c *virtual.Cluster) {
+	virtual.Run(t, virtual.Options{Nodes: p.nodes(), Configure: p.configure, Log: log, Seed: p.seed, Found: p.founding(), LevelsBehind: p.levelsBehind(), NoLogCache: p.on["no-cache"]}, func(t *testing.T, c *virtual.Cluster) {
 		w := &world{plan: p, t: t, c: c, log: log, began: c.Began(), restored: map[string]func() func(*client, string){}}
 		w.run()
 	})

@@ -64,7 +64,7 @@ type Config struct {
 	Tasks api.Tasks
 
 	// Workers is the size of the pool that steps groups. Default 4: steps do
-	// not block, except to read the log. A worker that blocks for a tick is replaced.
+	// not block, except for rare reads of the log. A worker that blocks for a tick is replaced.
 	Workers int
 	// ElectionTicks and HeartbeatTicks are raft's, in calls of Tick. Default
 	// 10 and 1: with a tick of 100 ms a dead leader is noticed after 1 to 2 s.
@@ -105,6 +105,9 @@ type Config struct {
 	// above four times as much. A node that comes back gets what it lacks as fast as the network is.
 	// Above twice as much, leaders here take one batch at a time. Default 256 MiB.
 	MaxUnwritten int64
+	// MaxFetched bounds the bytes of entries that replicas have had read from disk and have not used yet. Each read in
+	// flight may exceed it by one entry. Default 32 MiB, and at least 4.
+	MaxFetched int64
 	// MaxPending bounds the bytes of all subscriptions' pending proposals, beyond 64 KiB plus one proposal
 	// each. One subscription gets at most half. Default 0: only each subscription's window applies.
 	MaxPending int64
@@ -163,6 +166,7 @@ func WithDefaults(c Config) Config {
 	c.CompactionBytes = cmp.Or(c.CompactionBytes, 128<<20)
 	c.ReclaimBytes = cmp.Or(c.ReclaimBytes, 1<<20)
 	c.MaxUnwritten = cmp.Or(c.MaxUnwritten, 256<<20)
+	c.MaxFetched = cmp.Or(c.MaxFetched, 32<<20)
 	c.SnapshotTimeout = cmp.Or(c.SnapshotTimeout, 30*time.Second)
 	c.SlowClockThreshold = cmp.Or(c.SlowClockThreshold, 512)
 	c.SlowClockPause = cmp.Or(c.SlowClockPause, 3)

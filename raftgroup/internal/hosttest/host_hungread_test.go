@@ -22,6 +22,14 @@ type hungReads struct {
 	release chan struct{}
 }
 
+// CachedEntries misses while the reads hang.
+func (l *hungReads) CachedEntries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	if l.hangs.Load() && group != l.spared.Load() {
+		return nil, nil
+	}
+	return l.LogStore.CachedEntries(group, lo, hi, maxBytes)
+}
+
 func (l *hungReads) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	if l.spared.CompareAndSwap(0, group); l.hangs.Load() && group != l.spared.Load() {
 		l.hung.Add(1)

@@ -268,6 +268,11 @@ func (l readCounter) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, e
 	return l.LogStore.Entries(group, lo, hi, maxBytes)
 }
 
+func (l readCounter) CachedEntries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	l.reads.Add(1)
+	return l.LogStore.CachedEntries(group, lo, hi, maxBytes)
+}
+
 // TestFullQueueIsNotReadFor: many groups have a backlog for one node, whose link carries next to nothing.
 // They do not read the log with each tick to find out that its queue is full:
 // the workers that read are those of all other groups.

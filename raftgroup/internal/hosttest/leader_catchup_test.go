@@ -31,8 +31,17 @@ type meteredLog struct {
 }
 
 func (l meteredLog) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
-	entries, err := l.LogStore.Entries(group, lo, hi, maxBytes)
-	m := l.meter
+	return l.meter.count(l.LogStore.Entries(group, lo, hi, maxBytes))
+}
+
+func (l meteredLog) CachedEntries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	if maxBytes == 0 { // it only asks whether lo is cached
+		return l.LogStore.CachedEntries(group, lo, hi, maxBytes)
+	}
+	return l.meter.count(l.LogStore.CachedEntries(group, lo, hi, maxBytes))
+}
+
+func (m *readMeter) count(entries []*raftpb.Entry, err error) ([]*raftpb.Entry, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.on {
@@ -54,6 +63,11 @@ func (l meteredLog) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, er
 func TestCatchUpReadsOnlyWhatTheQueueTakes(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
+	t.Run("from the cache", func(t *testing.T) { meterCatchUp(t, false) })
+	t.Run("from disk", func(t *testing.T) { meterCatchUp(t, true) })
+}
+
+func meterCatchUp(t *testing.T, fromDisk bool) {
 	synctest.Test(t, func(t *testing.T) {
 		const lacks = 24 << 20
 		var meter readMeter
@@ -63,7 +77,12 @@ func TestCatchUpReadsOnlyWhatTheQueueTakes(t *testing.T) {
 				cfg.Log = meteredLog{cfg.Log, &meter}
 			}
 		}
-		l.meanwhile = func(*rig.Cluster) {
+		l.meanwhile = func(c *rig.Cluster) {
+			for _, g := range c.Nodes[0].Log.Groups() {
+				if fromDisk {
+					c.Nodes[0].Log.DropCache(g.Group)
+				}
+			}
 			meter.mu.Lock()
 			defer meter.mu.Unlock()
 			meter.on = true

@@ -35,6 +35,14 @@ func (l rottenLog) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, err
 	return l.LogStore.Entries(group, lo, hi, maxBytes)
 }
 
+// CachedEntries has only the entries after the rotten ones, because only the disk rots.
+func (l rottenLog) CachedEntries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	if to := l.to.Load(); l.from.Load() <= to && lo <= to {
+		return nil, nil
+	}
+	return l.LogStore.CachedEntries(group, lo, hi, maxBytes)
+}
+
 func (l rottenLog) Mend(group uint64, entries []*raftpb.Entry) error {
 	if at := entries[0].GetIndex(); at >= l.from.Load() && at <= l.to.Load() {
 		return wal.ErrDamage

@@ -3,10 +3,8 @@ package relay
 import (
 	"encoding/binary"
 	"fmt"
-	"log/slog"
 	"time"
 
-	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
@@ -74,19 +72,17 @@ func DecodeOrder(frame api.Message, payload []byte, self id.Replica) (Order, err
 	return x, nil
 }
 
-// Fill returns the leader's append, with the entries from the relay's log. It is nil unless those are the leader's.
-func (x *Order) Fill(store raft.Storage, log *slog.Logger) *raftpb.Message {
-	if x.count == 0 {
-		return withEntries(x.append, nil)
-	}
-	first := x.append.GetIndex() + 1
-	// The leader's own append was of at most that size, or of one entry.
-	entries, err := store.Entries(first, first+x.count, 2*raftcodec.MaxAppendBytes)
-	if err != nil || uint64(len(entries)) != x.count {
-		log.Debug("append not relayed", "to", x.append.GetTo(), "index", first, "count", x.count, "have", len(entries), "error", err)
+// Range returns the indexes of the append's entries, of which end is exclusive.
+func (x *Order) Range() (first, end uint64) {
+	return x.append.GetIndex() + 1, x.append.GetIndex() + 1 + x.count
+}
+
+// Fill returns the leader's append, with the entries that the relay's log has in Range. It is nil unless those are the leader's.
+func (x *Order) Fill(entries []*raftpb.Entry) *raftpb.Message {
+	if uint64(len(entries)) != x.count {
 		return nil
 	}
-	if entries[x.count-1].GetTerm() != x.lastTerm {
+	if x.count > 0 && entries[x.count-1].GetTerm() != x.lastTerm {
 		return nil // they are another leader's, and not overwritten yet
 	}
 	return withEntries(x.append, entries)

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"go.etcd.io/raft/v3"
-
 	"github.com/copycat-replication/copycat/id"
 )
 
@@ -41,14 +39,15 @@ func (q *Queue) Add(x Order, windows int, now time.Time) {
 type View struct {
 	Running      bool
 	Term, Leader uint64
-	Store        raft.Storage
+	Store        interface{ LastIndex() (uint64, error) }
 	CatchUps     int // how many appends of old entries may be read in this step
 }
 
 // Flush passes on the appends whose entries are here, to each learner in
 // order. It is called at the end of each step. The leader may order a whole window for a learner that catches up.
 // Those appends wait here for queue capacity, and only a few are read in one step. again asks for another step.
-func (q *Queue) Flush(v View, now time.Time, hasRoom func(learner id.Replica) bool, passOn func(Order)) (again bool) {
+// passOn reports false if the entries must be fetched first.
+func (q *Queue) Flush(v View, now time.Time, hasRoom func(learner id.Replica) bool, passOn func(Order) bool) (again bool) {
 	left, waits, moved, budget := q.relays[:0], make(map[uint64]bool), make(map[uint64]bool), v.CatchUps
 	for _, x := range q.relays {
 		to := x.append.GetTo()
@@ -57,17 +56,16 @@ func (q *Queue) Flush(v View, now time.Time, hasRoom func(learner id.Replica) bo
 			ready, lost = v.relayable(x, now)
 		}
 		if ready && x.IsCatchUp() {
-			if ready = budget > 0 && hasRoom(x.To()); ready {
-				budget--
-			}
+			ready = budget > 0 && hasRoom(x.To())
 		}
 		if moved[to] {
 			x.movedAt = now
 		}
 		switch {
-		case ready:
-			moved[to] = true
-			passOn(x)
+		case ready && passOn(x):
+			if moved[to] = true; x.IsCatchUp() {
+				budget--
+			}
 		case !lost && now.Sub(x.movedAt) < relayTimeout:
 			waits[to] = true
 			left = append(left, x)

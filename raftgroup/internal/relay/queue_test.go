@@ -60,6 +60,12 @@ func logUpTo(t *testing.T, last uint64) raft.Storage {
 	return store
 }
 
+// entriesOf returns what a relay's log has in an order's range.
+func entriesOf(x Order) []*raftpb.Entry {
+	first, end := x.Range()
+	return appendTo(voter, first-1, end-first).GetEntries()
+}
+
 // relayRig is a queue with its replica's view.
 type relayRig struct {
 	Queue
@@ -67,6 +73,7 @@ type relayRig struct {
 	t      *testing.T
 	now    time.Time
 	noRoom bool
+	onDisk bool
 }
 
 func newRelayRig(t *testing.T, last uint64, orders ...Order) *relayRig {
@@ -82,7 +89,12 @@ func (r *relayRig) flushAfter(d time.Duration, want ...uint64) (again bool) {
 	r.t.Helper()
 	r.now = r.now.Add(d)
 	var got []uint64
-	again = r.Flush(r.View, r.now, func(id.Replica) bool { return !r.noRoom }, func(x Order) { got = append(got, x.append.GetIndex()) })
+	again = r.Flush(r.View, r.now, func(id.Replica) bool { return !r.noRoom }, func(x Order) bool {
+		if !r.onDisk {
+			got = append(got, x.append.GetIndex())
+		}
+		return !r.onDisk
+	})
 	if !slices.Equal(got, want) {
 		r.t.Errorf("after %v: passed on %v, want %v", r.now.Sub(start), got, want)
 	}
@@ -101,7 +113,7 @@ func TestLearnerGetsTheLeadersAppend(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := received.Fill(logUpTo(t, 9), discard); !proto.Equal(got, sent.append) {
+		if got := received.Fill(entriesOf(received)); !proto.Equal(got, sent.append) {
 			t.Errorf("got %v, want %v", got, sent.append)
 		}
 	}
@@ -111,7 +123,7 @@ func TestEntriesOfAnotherTermAreNotPassedOn(t *testing.T) {
 	t.Parallel()
 	x := orderFor(learner, 2, 2)
 	x.lastTerm++
-	if m := x.Fill(logUpTo(t, 9), discard); m != nil {
+	if m := x.Fill(entriesOf(x)); m != nil {
 		t.Errorf("got %v", m)
 	}
 }
@@ -183,6 +195,17 @@ func TestCatchUpIsPaced(t *testing.T) {
 	if r.flushAfter(relayTimeout-1, 4) {
 		t.Error("a step is requested for an empty queue")
 	}
+}
+
+func TestAppendsWaitInOrderForAFetch(t *testing.T) {
+	t.Parallel()
+	r := newRelayRig(t, 20, orderFor(learner, 0, 1).committed(), orderFor(learner, 1, 0), orderFor(otherLearner, 0, 1).committed())
+	r.onDisk = true
+	if r.flushAfter(0) {
+		t.Error("the replica would spin while the entries are fetched")
+	}
+	r.onDisk = false
+	r.flushAfter(relayTimeout-1, 0, 1, 0)
 }
 
 func TestQueueIsBounded(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/cadence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/commithint"
 	"github.com/copycat-replication/copycat/raftgroup/internal/history"
+	"github.com/copycat-replication/copycat/raftgroup/internal/logfetch"
 	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
 	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
@@ -32,6 +33,7 @@ type activeState struct {
 	earlyCampaign earlyCampaign
 
 	// A quiesced replica does not miss the rest.
+	fetched         logfetch.Reader
 	hinted          commithint.Follower
 	guard           history.Guard
 	reclaim         reclaimer
@@ -47,6 +49,8 @@ type activeState struct {
 	operatorsTerm   uint64 // the term that an operator's transfer has made this replica campaign for
 	campaignTicks   uint8  // ticks for which this replica, of a group just born, asks to lead
 	awaitsTurn      bool   // in this step: see turns.go
+	replaying       bool   // the log that the replica started with is not applied yet: see raftStarted
+	takingLead      bool   // while a leadership transfer to this replica is handled: see mayAwaitFetch
 }
 
 // isSettled reports whether nothing here keeps the replica from quiescing.
@@ -78,7 +82,7 @@ func (g *Replica) restoreActiveState() {
 	if g.activeState != nil {
 		return
 	}
-	g.activeState = new(activeState)
+	g.activeState = &activeState{fetched: logfetch.NewReader(g.host.fetches, fetchedLog{g.store, g})}
 	g.earlyCampaign.leader = id.Replica(g.lead)
 	named := g.files.Names()
 	g.snaps.Load(named[0], named[1])

@@ -15,7 +15,7 @@ import (
 
 // restingGroup is a follower that has fallen quiet, as far as releaseActiveState looks at it.
 func restingGroup() *Replica {
-	g := &Replica{self: 2, lead: 1}
+	g := &Replica{host: new(Runtime), self: 2, lead: 1}
 	g.restoreActiveState()
 	return g
 }

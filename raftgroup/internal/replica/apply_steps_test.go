@@ -27,7 +27,14 @@ type countedLog struct {
 }
 
 func (l *countedLog) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
-	entries, err := l.Log.Entries(group, lo, hi, maxBytes)
+	return l.count(l.Log.Entries(group, lo, hi, maxBytes))
+}
+
+func (l *countedLog) CachedEntries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	return l.count(l.Log.CachedEntries(group, lo, hi, maxBytes))
+}
+
+func (l *countedLog) count(entries []*raftpb.Entry, err error) ([]*raftpb.Entry, error) {
 	for _, e := range entries {
 		l.read += len(e.GetData())
 	}
@@ -83,6 +90,23 @@ func hears(t *testing.T, h StageHost, to *Replica, m *raftpb.Message) {
 	h.HandleMessage(fixture.NodeN(2), api.Message{Group: to.key, From: 2, To: 1, Payload: payload, Parts: parts})
 }
 
+// fetchingHost runs its tasks, which are fetches, after each step.
+type fetchingHost struct {
+	StageHost
+	api.Tasks
+	fetches []func()
+}
+
+func (h *fetchingHost) Go(f func()) { h.fetches = append(h.fetches, f) }
+
+func (h *fetchingHost) Step() bool {
+	stepped := h.StageHost.Step()
+	for ; len(h.fetches) > 0; h.fetches = h.fetches[1:] {
+		h.fetches[0]()
+	}
+	return stepped
+}
+
 // comeBack makes a host as after a restart: of two groups, the first has so many voters, and entries
 // to apply.
 func comeBack(t *testing.T, voters, entries int, now api.Clock) (StageHost, *countedLog) {
@@ -98,7 +122,8 @@ func comeBack(t *testing.T, voters, entries int, now api.Clock) (StageHost, *cou
 	log := &countedLog{Log: store}
 	log.leave(t, 1, voters, entries)
 	log.leave(t, 2, 1, 0)
-	h, err := NewStageHost(hostenv.Config{Node: fixture.NodeN(1), Incarnation: 2, Log: log, Snapshots: snaps, Network: fixture.Alone{}, Directory: fixture.Alone{}, Clock: now, ElectionTicks: 3})
+	h := &fetchingHost{Tasks: api.GoTasks{}}
+	h.StageHost, err = NewStageHost(hostenv.Config{Node: fixture.NodeN(1), Incarnation: 2, Log: log, Snapshots: snaps, Network: fixture.Alone{}, Directory: fixture.Alone{}, Clock: now, Tasks: h, ElectionTicks: 3})
 	if err != nil {
 		t.Fatal(err)
 	}

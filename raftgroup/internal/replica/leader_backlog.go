@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/logfetch"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 )
 
@@ -34,6 +35,13 @@ func (d *leaderDuties) sendBacklog(g *Replica, to uint64) {
 	// In the term of a successor, these entries would replace what the follower has acknowledged to that one.
 	for known && g.leadsNow() && next <= last {
 		m, err := d.readAppend(g, to, next, last)
+		if err == nil && len(m.GetEntries()) == 0 {
+			if req := g.requestFor(to, node, next, last); !g.fetched.Prepare(req) {
+				d.backlogs.PutBack(to, next, last, maxMessageBytes, req.Lane.Class != logfetch.Recent)
+				return
+			}
+			continue
+		}
 		if err == nil {
 			err = g.transmit(node, m)
 		}
@@ -49,8 +57,8 @@ func (d *leaderDuties) sendBacklog(g *Replica, to uint64) {
 	}
 }
 
-// readAppend makes the first append of what waits for a follower. A leader's disk has
-// a beginning of raft's log, and the rest is of its own term: see isWritingItsVote.
+// readAppend makes the first append of what waits for a follower. It has no entries if they must be fetched.
+// A leader's disk has a beginning of raft's log, and the rest is of its own term: see isWritingItsVote.
 func (d *leaderDuties) readAppend(g *Replica, to, next, last uint64) (*raftpb.Message, error) {
 	written, err := g.store.LastIndex()
 	if err != nil {
@@ -64,7 +72,7 @@ func (d *leaderDuties) readAppend(g *Replica, to, next, last uint64) (*raftpb.Me
 	}
 	var entries []*raftpb.Entry
 	if next <= written {
-		entries, err = g.store.Entries(next, min(last, written)+1, maxMessageBytes)
+		entries, err = g.fetched.Read(logfetch.Request{First: next, End: min(last, written) + 1}, maxMessageBytes)
 	} else {
 		entries, err = g.disk.unwrittenEntries(next, last) // under steady load the newest ones always are
 	}

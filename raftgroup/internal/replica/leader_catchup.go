@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/logfetch"
 )
 
 // When a lagging follower answers, Raft reads that follower's whole window from the log, up to
@@ -19,6 +20,7 @@ import (
 // So the window stays, and the reads are rationed. Between two Readys, Raft gets maxSendReadBytes from the log.
 // Further reads return no entries, which Raft treats like the end of the log. After the step has sent what
 // was read, continueCatchUp asks the network for queue capacity, and only then prompts Raft for the next append.
+// A read of entries that are only on disk returns none either. continueCatchUp has them fetched, and prompts Raft afterwards.
 
 // maxSendReadBytes is how much Raft may read for followers between two Readys, plus one append.
 const maxSendReadBytes = 1 << 20
@@ -31,31 +33,41 @@ type sendReads struct {
 	compacted bool  // the message that Raft is stepping finds no log before the snapshot
 }
 
-// reset must precede each Ready. A Ready reads committed entries once, and that read must not be refused.
+// reset must precede each Ready.
 func (r *sendReads) reset() { r.bytes, r.closed = 0, false }
 
 func (r *sendReads) isSpent() bool { return r.closed || r.bytes >= maxSendReadBytes }
 
-// rationedStorage is the log as Raft sees it.
-type rationedStorage struct{ *groupStorage }
-
-// Entries recognizes a read for an append by its size limit.
-func (s rationedStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
-	if maxSize != maxMessageBytes {
-		return s.groupStorage.Entries(lo, hi, maxSize)
-	}
-	if s.sends.compacted && lo <= s.offer.GetMetadata().GetIndex() {
+// entriesToSend returns the entries for one of Raft's appends, or none.
+func (g *Replica) entriesToSend(lo, hi uint64) ([]*raftpb.Entry, error) {
+	sends := &g.store.sends
+	if sends.compacted && lo <= g.store.offer.GetMetadata().GetIndex() {
 		return nil, raft.ErrCompacted
 	}
-	if s.sends.isSpent() {
-		s.sends.withheld = true
+	if sends.isSpent() {
+		sends.withheld = true
 		return nil, nil
 	}
-	entries, err := s.groupStorage.Entries(lo, hi, maxSize)
-	for _, e := range entries {
-		s.sends.bytes += int32(len(e.GetData()) + entryOverhead)
+	entries, err := g.fetched.Read(logfetch.Request{First: lo, End: hi}, maxMessageBytes)
+	if err == nil && len(entries) == 0 {
+		sends.withheld = true
 	}
-	return entries, err
+	for _, e := range entries {
+		sends.bytes += int32(len(e.GetData()) + entryOverhead)
+	}
+	return entries, raftError(err)
+}
+
+// isEmptiedProbe reports whether an append is a probe whose entries Raft did not get. It waits for continueCatchUp,
+// because an empty probe does not pause Raft, which would repeat it with each proposal and act on each answer.
+// Only a follower with a backlog gets it: a full probe would meet the full queue again.
+func (g *Replica) isEmptiedProbe(m *raftpb.Message) bool {
+	isEmptied := g.store.sends.withheld && len(m.GetEntries()) == 0 && m.GetIndex() < g.lastIndex
+	if !isEmptied || g.leader.backlogs.Has(m.GetTo()) {
+		return false
+	}
+	pr, known := g.rn.progressOf(m.GetTo())
+	return known && pr.State == tracker.StateProbe
 }
 
 // stepRationed gives Raft a message from another replica. An answer from a follower reads nothing if the
@@ -142,9 +154,9 @@ func (d *leaderDuties) canRelayFrom(g *Replica, learner, index uint64) bool {
 	return pr.Match >= g.snaps.Held().Index && d.offered[uint64(via)] <= index
 }
 
-// continueCatchUp has Raft make one more append for each lagging follower whose window and queue have capacity.
-// The prompt is a heartbeat response without a context, which confirms no read. It also marks the follower
-// as active, so only followers that already are get one. The others go on with their next real answer.
+// continueCatchUp has Raft make one more append for each lagging follower whose window and queue have capacity, and
+// whose next entries are in memory. The prompt is a heartbeat response without a context, which confirms no read. It also
+// marks the follower as active, so only followers that already are get one. The others go on with their next real answer.
 func (g *Replica) continueCatchUp() {
 	sends := &g.store.sends
 	if !sends.withheld {
@@ -154,26 +166,43 @@ func (g *Replica) continueCatchUp() {
 	if !g.leadsNow() {
 		return
 	}
-	var due []uint64
+	type lagging struct {
+		follower, next uint64
+		isProbed       bool
+	}
+	var due []lagging
 	g.rn.WithProgress(func(r uint64, _ raft.ProgressType, pr tracker.Progress) {
-		if r == uint64(g.self) || pr.State != tracker.StateReplicate || pr.Next > g.lastIndex {
+		isProbed, mayGoOn := pr.State == tracker.StateProbe, pr.RecentActive && !pr.IsPaused()
+		awaitsEntries := pr.State == tracker.StateReplicate || isProbed && mayGoOn
+		if r == uint64(g.self) || !awaitsEntries || pr.Next > g.lastIndex {
 			return
 		}
 		sends.withheld = true
-		if !g.leader.backlogs.Has(r) && pr.RecentActive && !pr.IsPaused() {
-			due = append(due, r)
+		if mayGoOn && !g.leader.backlogs.Has(r) {
+			due = append(due, lagging{r, pr.Next, isProbed})
 		}
 	})
-	for _, r := range due {
-		node, known := g.nodeOf(id.Replica(r))
-		if !known || sends.isSpent() || !g.host.Network.HasRoom(node, g.key, maxMessageBytes, true) {
+	for _, x := range due {
+		node, known := g.nodeOf(id.Replica(x.follower))
+		if !known || sends.isSpent() {
 			continue
 		}
-		prompt := &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(r), To: new(uint64(g.self)), Term: new(g.ledTerm)}
+		req := g.requestFor(x.follower, node, x.next, g.lastIndex)
+		patient := !x.isProbed && req.Lane.Class != logfetch.Recent
+		if !g.host.Network.HasRoom(node, g.key, maxMessageBytes, patient) || !g.fetched.Prepare(req) {
+			continue
+		}
+		prompt := &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(x.follower), To: new(uint64(g.self)), Term: new(g.ledTerm)}
 		if err := g.rn.Step(prompt); err != nil {
-			g.log.Debug("catch-up waits for the follower's next answer", "follower", r, "error", err)
+			g.log.Debug("catch-up waits for the follower's next answer", "follower", x.follower, "error", err)
 		}
 	}
+}
+
+// requestFor names the entries that a follower lacks. They are recent if one append takes it to the end of the log.
+func (g *Replica) requestFor(follower uint64, node id.Node, next, last uint64) logfetch.Request {
+	start, err := g.host.Log.TailStart(g.localID, g.lastIndex, maxMessageBytes)
+	return logfetch.Request{First: next, End: last + 1, For: id.Replica(follower), Lane: g.lane(node, err == nil && next > start)}
 }
 
 // nextReady reports whether Raft has a Ready. If it has none, lagging followers get their turn first.

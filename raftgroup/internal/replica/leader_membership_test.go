@@ -15,7 +15,7 @@ import (
 func TestCaughtUpByBytes(t *testing.T) {
 	t.Parallel()
 	for size, want := range map[int]bool{1 << 10: true, 8 << 20: false} {
-		g := &Replica{state: fixture.NewTestState()}
+		g := &Replica{host: new(Runtime), state: fixture.NewTestState()}
 		g.tail.SizeFor(128 << 20)
 		g.restoreActiveState()
 		for g.state.Index = 0; g.state.Index < 20; {

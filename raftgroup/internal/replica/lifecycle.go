@@ -138,7 +138,7 @@ func (r recordWritten) handle(g *Replica) {
 // Retire is the last step of a replica that is to be removed. It answers whether that has happened.
 type Retire struct {
 	Ctx          context.Context // if it has ended by then, nothing happens
-	UnlessMember bool            // keep a replica that its own log lists
+	UnlessMember bool            // keep a replica that its own log lists, or may list
 	Evict        error           // ends the subscriptions. If nil, they wait for another replica
 }
 
@@ -151,7 +151,7 @@ func (r Retire) serve(g *Replica, reply func(bool, error)) {
 		g.sessions.evict(g, r.Evict)
 	}
 	switch {
-	case r.UnlessMember && g.isMember():
+	case r.UnlessMember && (g.isMember() || g.catchingUp):
 		reply(false, nil)
 	case !g.takeOffline(false):
 		reply(false, api.ErrClosed)

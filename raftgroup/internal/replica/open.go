@@ -140,7 +140,7 @@ func (g *Replica) startRaft(st wal.GroupState) (err error) {
 		ID:                        uint64(g.self),
 		ElectionTick:              g.host.ElectionTicks,
 		HeartbeatTick:             g.host.HeartbeatTicks,
-		Storage:                   rationedStorage{g.store},
+		Storage:                   raftLog{g.store, g},
 		Applied:                   g.state.Index,
 		AsyncStorageWrites:        true,
 		MaxSizePerMsg:             maxMessageBytes,
@@ -238,11 +238,14 @@ func (h *Runtime) Create(meta grouppb.Replica, local *uint64, seed *wire.ToldSna
 	return g, nil
 }
 
-// raftStarted is the first request after raft has started.
+// raftStarted is the first request after raft has started. It is posted again when a replay has ended.
 type raftStarted struct{}
 
 func (raftStarted) handle(g *Replica) {
 	g.drainReady() // first: raft does not campaign while there are membership changes to be applied
+	if g.replaying = g.catchingUp; g.replaying {
+		return
+	}
 	if voters := g.state.Conf.GetVoters(); !g.health.HasFailed() && len(voters) == 1 && voters[0] == uint64(g.self) && !grouplog.IsJoint(g.state.Conf) {
 		g.campaignTicks = birthCampaignTicks // alone, there is nobody to wait for
 		g.campaignAtBirth()

@@ -151,7 +151,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		return
 	case raftpb.MsgApp:
 		g.firstCatchUp.onAppend(m.GetCommit(), g.now)
-		if m.GetCommit() > m.GetIndex()+uint64(len(m.GetEntries())) {
+		if n := len(m.GetEntries()); n > 0 && m.GetCommit() > m.GetIndex()+uint64(n) {
 			g.snaps.LogFollows(g.now)
 		}
 	case raftpb.MsgHeartbeat:
@@ -165,7 +165,9 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		// Raft does not campaign before a change of the members is applied, which may have come in this step.
 		// And where much is written, a little is always left.
 		g.commitHinted()
+		g.takingLead = true
 		g.drainReady()
+		g.takingLead = false
 		if g.catchingUp || !g.health.MayWrite() {
 			return // the leader goes on after an election time-out, and may hand over the lead again
 		}
@@ -216,6 +218,9 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 	if m.GetType() == raftpb.MsgAppResp && !m.GetReject() {
 		g.leader.backlogs.OnAck(m.GetFrom(), m.GetIndex())
 		g.leader.sendBacklog(g, m.GetFrom())
+		if g.store.sends.withheld || g.leader.backlogs.Has(m.GetFrom()) {
+			g.fetched.WakeNext(g.lane(from, false))
+		}
 	}
 	if m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp && m.GetRejectHint() > 0 {
 		g.notePause(m)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/logfetch"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
 	"github.com/copycat-replication/copycat/raftgroup/internal/relay"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -89,15 +90,27 @@ func (g *Replica) flushRelayed() {
 	}
 }
 
-// passOn sends an append with its entries, if those in this log are the leader's.
-func (g *Replica) passOn(x relay.Order) {
+// passOn sends an append with its entries, if those in this log are the leader's. It reports false while they are fetched.
+func (g *Replica) passOn(x relay.Order) (done bool) {
 	node, known := g.nodeOf(x.To())
 	if !known {
-		return
+		return true
 	}
-	m := x.Fill(g.store, g.log)
+	req := logfetch.Request{Whole: true, For: x.To(), Lane: g.lane(node, !x.IsCatchUp())}
+	req.First, req.End = x.Range()
+	var entries []*raftpb.Entry
+	var err error
+	for req.First < req.End && len(entries) == 0 && err == nil {
+		// The leader's own append was of at most that size, or of one entry.
+		entries, err = g.fetched.Read(req, 2*maxMessageBytes)
+		if err == nil && len(entries) == 0 && !g.fetched.Prepare(req) {
+			return false
+		}
+	}
+	m := x.Fill(entries)
 	if m == nil {
-		return
+		g.log.Debug("append not relayed", "to", uint64(x.To()), "index", req.First, "count", req.End-req.First, "have", len(entries), "error", err)
+		return true
 	}
 	payload, parts, err := raftcodec.Encode(wire.KindRelayed, m)
 	if err == nil {
@@ -106,4 +119,5 @@ func (g *Replica) passOn(x relay.Order) {
 	if err != nil {
 		g.log.Debug("append not relayed", "to", m.GetTo(), "error", err)
 	}
+	return true
 }

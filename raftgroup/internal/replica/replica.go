@@ -102,7 +102,7 @@ type Replica struct {
 	statusDirty bool // something that GroupStatus shows has changed
 	retired     bool // removed from this node
 	quorumLost  bool // no leader was known for so long that it was said
-	catchingUp  bool // committed entries are left for the next step: raft would read them all before it asked to lead
+	catchingUp  bool // committed entries are left for a later step: raft would read them all before it asked to lead
 	noQuorum    bool // as the subscriptions were told
 
 	countedIn uint8 // the last period in which activity counted this replica; owned by the caller of Runtime.Tick

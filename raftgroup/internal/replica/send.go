@@ -30,7 +30,7 @@ func (g *Replica) send(m *raftpb.Message) {
 			return
 		}
 	case raftpb.MsgApp:
-		if g.logEnds.Withhold(m) || g.hints.IsRedundant(m) {
+		if g.logEnds.Withhold(m) || g.isEmptiedProbe(m) || g.hints.IsRedundant(m) {
 			return
 		}
 		g.leader.shortenProbe(g, m)

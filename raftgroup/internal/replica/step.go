@@ -101,6 +101,10 @@ func (g *Replica) step(events []event, ticks int) {
 	g.reclaim.step(g, ticks > 0)
 	g.sessions.propose(g)
 	g.drainReady()
+	if g.replaying && !g.catchingUp {
+		g.replaying = false
+		g.Post(raftStarted{})
+	}
 	g.firstCatchUp.step(g)
 	if !g.awaitsTurn {
 		g.notices.flush(g)
@@ -137,6 +141,7 @@ func (g *Replica) handle(e *event) {
 
 // drainReady lets out what raft has decided, until it has nothing more to say, or much was
 // applied: then the groups that wait for a worker have their turn, and another step goes on.
+// If committed entries are only on disk, the step that follows their fetch goes on.
 func (g *Replica) drainReady() {
 	g.catchingUp = false
 	for before := g.tail.Bytes(); g.health.MayWrite() && g.nextReady(); {
@@ -146,8 +151,11 @@ func (g *Replica) drainReady() {
 			g.host.Network.Flush() // what the worker's steps before this one have sent has waited long enough
 			return
 		}
-		g.store.sends.reset()
-		rd := g.rn.Ready()
+		rd, hasWork := g.takeReady()
+		if !hasWork {
+			g.catchingUp = true
+			return
+		}
 		if record := g.guard.Extend(&g.store.history, &rd); record != nil {
 			g.record.History = record
 		}

@@ -30,6 +30,8 @@ type groupStorage struct {
 	trim     trimState // owned by the step
 	released uint64    // see releaseCache; owned by the step
 	sends    sendReads
+	// readyMayWait is set while Raft makes a Ready that may leave committed entries to a fetch. Owned by the step.
+	readyMayWait bool
 
 	diskCalls sched.DiskCalls // see diskcalls.go
 
@@ -60,11 +62,6 @@ type groupStorage struct {
 
 func (s *groupStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	return s.hard, s.conf, nil
-}
-
-func (s *groupStorage) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
-	entries, err := s.ReadEntries(lo, hi, maxSize)
-	return entries, raftError(err)
 }
 
 func (s *groupStorage) Term(i uint64) (uint64, error) {

@@ -203,7 +203,7 @@ const minSnapshotBandwidth = 256 << 10
 const minMemoryBytes, defaultMemoryBytes = 256 << 20, 1 << 30
 
 // MemoryShares divides Config.MemoryBytes. The remainder covers encoded copies of pending proposals,
-// write buffers and the cold store.
+// fetched entries (as many as the cache holds), write buffers and the cold store.
 type MemoryShares struct {
 	Pending, Unsent, Undelivered, Cache int64
 	Unwritten                           int64 // the engine admits up to four times as much

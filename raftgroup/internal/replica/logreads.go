@@ -1,0 +1,100 @@
+package replica
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/internal/logfetch"
+)
+
+// A step reads the log from memory, and package logfetch brings the rest there. Until then Raft gets no entries. Its
+// Storage does not provide for that, so logfetch/raft_test.go pins what Raft does:
+//
+//   - It sends an append without entries, or none. See leader_catchup.go.
+//   - A Ready has no committed entries, and HasReady stays true.
+//   - The scan before a campaign panics. So outside a Ready the step reads the disk itself. That is rare, because a
+//     replica does not campaign while it catches up.
+
+// raftLog is the log as Raft sees it.
+type raftLog struct {
+	*groupStorage
+	g *Replica
+}
+
+// Entries recognizes a read for an append by its size limit.
+func (l raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
+	if maxSize == maxMessageBytes {
+		return l.g.entriesToSend(lo, hi)
+	}
+	entries, err := l.g.fetched.Read(logfetch.Request{First: lo, End: hi}, maxSize)
+	if err == nil && len(entries) == 0 && !l.readyMayWait {
+		entries, err = l.ReadEntries(lo, hi, maxSize)
+	}
+	return entries, raftError(err)
+}
+
+// takeReady returns Raft's next Ready. It reports false if nothing is left but committed entries that must be fetched.
+func (g *Replica) takeReady() (raft.Ready, bool) {
+	g.store.sends.reset()
+	g.store.readyMayWait = g.mayAwaitFetch()
+	rd := g.rn.Ready()
+	g.store.readyMayWait = false
+	if len(rd.Messages) > 0 || rd.SoftState != nil || len(rd.ReadStates) > 0 {
+		return rd, true
+	}
+	// If the entries have arrived meanwhile, their fetch brings another step.
+	g.fetched.Prepare(logfetch.Request{
+		First: g.state.Index + 1, End: g.hardState.GetCommit() + 1, For: g.self, Lane: g.lane(g.host.Node, false),
+	})
+	return rd, false
+}
+
+// mayAwaitFetch reports whether applying may wait for a fetch. A leader reads in its step: its callers wait for those
+// entries either way, and if its disk hangs it must fall silent, so that another voter takes over. A replica that is
+// asked to lead reads a few entries in its step too, because the group stalls for an election timeout if it declines.
+func (g *Replica) mayAwaitFetch() bool {
+	if g.takingLead {
+		return g.rn.BasicStatus().GetCommit()-g.state.Index > logfetch.PieceReads
+	}
+	return !g.isLeader()
+}
+
+// lane returns the queue for this replica's fetches for a node.
+func (g *Replica) lane(node id.Node, isRecent bool) logfetch.Lane {
+	switch {
+	case g.first.Load():
+		return logfetch.Lane{Node: node, Class: logfetch.Catalog}
+	case isRecent:
+		return logfetch.Lane{Node: node, Class: logfetch.Recent}
+	}
+	return logfetch.Lane{Node: node, Class: logfetch.Bulk}
+}
+
+// fetchedLog implements logfetch.Log.
+type fetchedLog struct {
+	*groupStorage
+	g *Replica
+}
+
+func (l fetchedLog) Cached(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
+	return l.log.CachedEntries(l.group, lo, hi, maxBytes)
+}
+
+// Fetch begins no repair. The step does, when it meets the corrupt entry and stops.
+func (l fetchedLog) Fetch(req logfetch.Request) ([]*raftpb.Entry, error) {
+	if !req.Whole {
+		req.End = min(req.End, l.log.ReadEnd(l.group, req.First, logfetch.PieceBytes, logfetch.PieceReads))
+	}
+	return l.readAround(req.First, req.End, logfetch.PieceBytes, l.repaired.fetched)
+}
+
+func (l fetchedLog) Wake() bool { return l.g.Post(logFetched{}) }
+
+// logFetched says that a fetch has ended. Each step continues the other reads by itself.
+type logFetched struct{}
+
+func (logFetched) handle(g *Replica) {
+	g.fetched.OnWake()
+	g.leader.sendBacklogs(g)
+}
