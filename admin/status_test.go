@@ -21,6 +21,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
 	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
@@ -97,7 +98,9 @@ func TestLostDataCenterIsRemembered(t *testing.T) {
 		cluster.Nodes[2].Shutdown()
 		n, err := node.Of(cluster.Nodes[0])
 		must(t, err)
-		stored := func() bool { return len(n.Self().Lost) == 1 }
+		stored := func() bool {
+			return slices.ContainsFunc(n.Self().Roster, func(p datadir.Peer) bool { return p.Down != 0 })
+		}
 		if found := eventually(stored); !found && !eventually(stored) { // it takes more than one patience
 			t.Fatal("the lost node was not stored")
 		}

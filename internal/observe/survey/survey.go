@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/copycat-replication/copycat/gossip"
@@ -84,11 +83,15 @@ func (v *Surveyor) fetchReport(ctx context.Context, from gossip.Node) (*clusters
 	case !from.Alive, v.Health.Silent(from.ID):
 		return nil, clusterstatus.ErrDown
 	}
-	responds := sync.OnceValue(func() bool { return v.Peers.Gossip().Responds(from.ID) })
-	defer time.AfterFunc(pingAfter, func() { responds() }).Stop()
+	answered := make(chan bool, 1)
+	ping := func() { answered <- v.Peers.Gossip().Responds(from.ID) }
+	early := time.AfterFunc(pingAfter, ping)
 	answer, err := v.Transport.Call(ctx, from.ID, rpc.MethodReport, nil)
+	if isUnsent := early.Stop(); isUnsent && err != nil {
+		ping()
+	}
 	switch {
-	case err != nil && !responds():
+	case err != nil && !<-answered:
 		return nil, clusterstatus.ErrDown
 	case errors.Is(err, context.DeadlineExceeded):
 		return nil, fmt.Errorf("no answer within %s", surveyTimeout)
