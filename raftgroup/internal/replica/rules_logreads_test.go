@@ -172,6 +172,29 @@ func TestFollowerAcknowledgesDuringItsReplay(t *testing.T) {
 	s.expectOnlyFetches()
 }
 
+// The replica would otherwise show an old state, and an old membership, for as long as its disk is full.
+func TestReplayEndsAlthoughTheDiskIsFull(t *testing.T) {
+	t.Parallel()
+	s := newDiskScene(t, layout{sites: "aaa"})
+	s.write(1, "stored", "last")
+	s.holdFetches()
+	s.restart(2)
+	disk := s.node(2).fs
+	disk.SetCapacity(disk.Used())
+	s.await(time.Minute, "the replica stalls", func() bool {
+		s.write(1, sized("refused", largeChange))
+		return s.status(2).DiskFull
+	})
+	s.releaseFetches()
+	s.pass(time.Second)
+	if state := s.state(2); !strings.HasPrefix(state, "first stored") {
+		t.Errorf("the replica has %q", state)
+	}
+	disk.SetCapacity(0)
+	s.awaitState(time.Minute, 2, s.state(1))
+	s.expectOnlyFetches()
+}
+
 // No election timeout ends in a scene, so only the start can make the replica campaign.
 func TestSoleVoterLeadsAfterItsReplay(t *testing.T) {
 	t.Parallel()

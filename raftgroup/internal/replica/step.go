@@ -144,7 +144,7 @@ func (g *Replica) handle(e *event) {
 // If committed entries are only on disk, the step that follows their fetch goes on.
 func (g *Replica) drainReady() {
 	g.catchingUp = false
-	for before := g.tail.Bytes(); g.health.MayWrite() && g.nextReady(); {
+	for before := g.tail.Bytes(); g.mayTakeReady() && g.nextReady(); {
 		if g.tail.Bytes()-before >= maxCommittedBytes {
 			g.catchingUp = true
 			g.schedule()
@@ -199,6 +199,11 @@ func (g *Replica) drainReady() {
 			g.replaceFirstProbes()
 		}
 	}
+}
+
+// mayTakeReady lets a replay go on while the disk is full. The replica would otherwise serve an old state until there is room.
+func (g *Replica) mayTakeReady() bool {
+	return g.health.MayWrite() || g.replaying && !g.health.HasFailed()
 }
 
 // onSoftState follows a change of the leader, or of this replica's role.
