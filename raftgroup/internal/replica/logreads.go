@@ -52,12 +52,14 @@ func (g *Replica) takeReady() (raft.Ready, bool) {
 
 // mayAwaitFetch reports whether applying may wait for a fetch. A leader reads in its step: its callers wait for those
 // entries either way, and if its disk hangs it must fall silent, so that another voter takes over. A replica that is
-// asked to lead reads a few entries in its step too, because the group stalls for an election timeout if it declines.
+// asked to lead makes one fetch's reads in its step too, because the group stalls for an election timeout if it declines.
 func (g *Replica) mayAwaitFetch() bool {
-	if g.takingLead {
-		return g.rn.BasicStatus().GetCommit()-g.state.Index > logfetch.PieceReads
+	if !g.takingLead {
+		return !g.isLeader()
 	}
-	return !g.isLeader()
+	end := g.host.Log.ReadEnd(g.localID, g.state.Index+1, logfetch.PieceBytes, logfetch.PieceReads)
+	cached, _ := g.host.Log.CachedEntries(g.localID, end, end+1, 0) // none after an error
+	return end <= g.rn.BasicStatus().GetCommit() && len(cached) == 0
 }
 
 // lane returns the queue for this replica's fetches for a node.

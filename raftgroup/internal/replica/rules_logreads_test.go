@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/logfetch"
 	"github.com/copycat-replication/copycat/wal"
 )
 
@@ -193,6 +194,20 @@ func TestReplayEndsAlthoughTheDiskIsFull(t *testing.T) {
 	disk.SetCapacity(0)
 	s.awaitState(time.Minute, 2, s.state(1))
 	s.expectOnlyFetches()
+}
+
+// Neighbouring entries take few reads, and a declined transfer would stall the group for an election timeout.
+func TestTransferDuringACheapReplaySucceeds(t *testing.T) {
+	t.Parallel()
+	s := newDiskScene(t, layout{sites: "aaa"})
+	s.write(1, slices.Repeat([]string{"x"}, 2*logfetch.PieceReads)...)
+	s.holdFetches()
+	s.restart(2)
+	s.pass(2 * sceneTick)
+	s.must(s.inStep(s.node(1), func(g *Replica) { g.rn.TransferLeader(2) }))
+	if s.settle(); s.leader() != s.node(2) {
+		t.Errorf("the replica is %+v", s.status(2))
+	}
 }
 
 // No election timeout ends in a scene, so only the start can make the replica campaign.
