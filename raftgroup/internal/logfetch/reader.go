@@ -25,6 +25,7 @@ type Log interface {
 type Request struct {
 	First, End uint64
 	Whole      bool       // a part of them is of no use, so PieceReads does not apply
+	Probe      bool       // only one append goes out. Further entries would hold the pool's memory for a round trip
 	For        id.Replica // the member that needs them. Its new request replaces its earlier one
 	Lane       Lane
 }

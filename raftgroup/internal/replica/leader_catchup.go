@@ -188,6 +188,7 @@ func (g *Replica) continueCatchUp() {
 			continue
 		}
 		req := g.requestFor(x.follower, node, x.next, g.lastIndex)
+		req.Probe = x.isProbed
 		patient := !x.isProbed && req.Lane.Class != logfetch.Recent
 		if !g.host.Network.HasRoom(node, g.key, maxMessageBytes, patient) || !g.fetched.Prepare(req) {
 			continue

@@ -85,10 +85,14 @@ func (l fetchedLog) Cached(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 
 // Fetch begins no repair. The step does, when it meets the corrupt entry and stops.
 func (l fetchedLog) Fetch(req logfetch.Request) ([]*raftpb.Entry, error) {
-	if !req.Whole {
-		req.End = min(req.End, l.log.ReadEnd(l.group, req.First, logfetch.PieceBytes, logfetch.PieceReads))
+	maxBytes := uint64(logfetch.PieceBytes)
+	if req.Probe {
+		maxBytes = maxMessageBytes
 	}
-	return l.readAround(req.First, req.End, logfetch.PieceBytes, l.repaired.fetched)
+	if !req.Whole {
+		req.End = min(req.End, l.log.ReadEnd(l.group, req.First, maxBytes, logfetch.PieceReads))
+	}
+	return l.readAround(req.First, req.End, maxBytes, l.repaired.fetched)
 }
 
 func (l fetchedLog) Wake() bool { return l.g.Post(logFetched{}) }

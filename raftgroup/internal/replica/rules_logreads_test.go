@@ -109,6 +109,21 @@ func TestLeaderCommitsWhileItFetchesForAFollower(t *testing.T) {
 	s.expectOnlyFetches()
 }
 
+// The rest of a piece would wait in the node's pool for a round trip, and keep other groups from sending their probes.
+func TestProbeFetchesOnlyWhatItCarries(t *testing.T) {
+	t.Parallel()
+	s := newDiskScene(t, layout{sites: "aaa"})
+	s.leaveBehind(3, 12, oversizedChange/2)
+	s.holdFetches()
+	before := s.node(1).log.Stats()
+	s.pass(2 * sceneTick)
+	after := s.node(1).log.Stats()
+	if read := after.DiskReads + after.ColdReads - before.DiskReads - before.ColdReads; read != 1 {
+		t.Errorf("%d entries were fetched for a probe that has room for one", read)
+	}
+	s.releaseFetches()
+}
+
 func TestBacklogIsFetched(t *testing.T) {
 	t.Parallel()
 	s := newDiskScene(t, layout{sites: "aaa"})
