@@ -91,10 +91,10 @@ func Build(ctx context.Context, into, system string, target Platform) (string, e
 // build makes a system's program, and returns its path.
 func build(ctx context.Context, root, into, system string, target Platform) (program string, err error) {
 	program = filepath.Join(into, system)
-	switch {
-	case system == lastRelease:
+	switch system {
+	case lastRelease:
 		err = buildRelease(ctx, root, system, program, target)
-	case system == copycat:
+	case copycat:
 		err = target.goBuild(ctx, filepath.Join(root, "bench"), program)
 	default:
 		err = target.goBuild(ctx, filepath.Join(root, "bench", "peers", system), program)
