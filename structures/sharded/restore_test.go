@@ -90,10 +90,16 @@ func (c *cluster) backupEachMoment() [][]byte {
 	for backups = append(backups, c.backup()); len(backups) < atEnd; {
 		out := modelrig.Must(s.host.replicas[0].Load().outgoing())(c.t)
 		limits := shard.Limits{Keys: 4, Bytes: 1 << 20, ChunkBytes: 1 << 20}
-		limits.ChunkBytes = uint32(len(out.Steps(limits)[0].Command.GetChunk().GetData())/2 + 1)
+		for _, step := range out.Steps(limits) {
+			if chunk := step.Command.GetChunk(); chunk != nil {
+				limits.ChunkBytes = uint32(len(chunk.GetData())/2 + 1)
+			}
+		}
 		for _, step := range out.Steps(limits) {
 			modelrig.Must(s.router.ask(c.ctx, &pb.Request{Type: pb.Request_COMMAND, Shard: step.Shard, Command: step.Command}))(c.t)
-			backups = append(backups, c.backup())
+			if !step.Command.GetStartTiming() { // which moves nothing
+				backups = append(backups, c.backup())
+			}
 		}
 	}
 	<-s.host.moves
