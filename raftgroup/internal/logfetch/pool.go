@@ -3,6 +3,7 @@ package logfetch
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -80,6 +81,8 @@ type Pool struct {
 	limit int64
 	clock api.Clock
 	spawn func(task func()) bool
+
+	inUse atomic.Bool // bytes is not zero. Every acknowledgement reads it
 
 	mu      sync.Mutex
 	lanes   []*lane // those with pieces, the least recently served one first
@@ -209,6 +212,7 @@ func (p *Pool) countLocked(x *piece, bytes int64) {
 	p.bytes += bytes - x.bytes
 	x.lane.bytes += bytes - x.bytes
 	x.bytes = bytes
+	p.inUse.Store(p.bytes > 0)
 }
 
 // releaseLocked forgets a piece that is not running.

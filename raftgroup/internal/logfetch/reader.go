@@ -159,6 +159,9 @@ func (r *Reader) OnWake() {
 // WakeNext says that the link of a lane has capacity again. It wakes the other replica whose piece has waited the longest.
 // That replica may have no append in flight, and would hold up the lane's queue until its next tick.
 func (r *Reader) WakeNext(key Lane) {
+	if !r.pool.inUse.Load() {
+		return
+	}
 	var next *piece
 	r.pool.mu.Lock()
 	if l := r.pool.findLocked(key); l != nil {

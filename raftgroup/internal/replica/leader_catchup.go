@@ -190,7 +190,8 @@ func (g *Replica) continueCatchUp() {
 		req := g.requestFor(x.follower, node, x.next, g.lastIndex)
 		req.Probe = x.isProbed
 		patient := !x.isProbed && req.Lane.Class != logfetch.Recent
-		if !g.host.Network.HasRoom(node, g.key, maxMessageBytes, patient) || !g.fetched.Prepare(req) {
+		// The fetch comes first: only a replica with a piece is woken when the queue has capacity again.
+		if !g.fetched.Prepare(req) || !g.host.Network.HasRoom(node, g.key, maxMessageBytes, patient) {
 			continue
 		}
 		prompt := &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(x.follower), To: new(uint64(g.self)), Term: new(g.ledTerm)}

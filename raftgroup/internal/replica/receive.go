@@ -218,9 +218,7 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 	if m.GetType() == raftpb.MsgAppResp && !m.GetReject() {
 		g.leader.backlogs.OnAck(m.GetFrom(), m.GetIndex())
 		g.leader.sendBacklog(g, m.GetFrom())
-		if g.store.sends.withheld || g.leader.backlogs.Has(m.GetFrom()) {
-			g.fetched.WakeNext(g.lane(from, false))
-		}
+		g.fetched.WakeNext(g.lane(from, false))
 	}
 	if m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp && m.GetRejectHint() > 0 {
 		g.notePause(m)
