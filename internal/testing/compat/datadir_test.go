@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -38,9 +39,28 @@ func forEachFixture(t *testing.T, first, suffix string, test func(t *testing.T, 
 	for _, release := range released.Since(first) {
 		t.Run(release.Number, func(t *testing.T) {
 			t.Parallel()
-			test(t, "testdata/"+release.Short+suffix)
+			fixture := "testdata/" + release.Short + suffix
+			defer claim(fixture)()
+			test(t, fixture)
 		})
 	}
+}
+
+// claims has a lock for each fixture. Two copies of one have the same node ID, so the second would refuse to start.
+var claims = struct {
+	sync.Mutex
+	locks map[string]*sync.Mutex
+}{locks: make(map[string]*sync.Mutex)}
+
+func claim(fixture string) (release func()) {
+	claims.Lock()
+	if claims.locks[fixture] == nil {
+		claims.locks[fixture] = new(sync.Mutex)
+	}
+	lock := claims.locks[fixture]
+	claims.Unlock()
+	lock.Lock()
+	return lock.Unlock
 }
 
 // manifest is what the release reported to be in its data directory.
