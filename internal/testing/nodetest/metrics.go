@@ -9,7 +9,7 @@ import (
 )
 
 // sample is a line of the text format: a name, perhaps a label, and a value.
-var sample = regexp.MustCompile(`^(copycat_[a-z_]+)(?:\{structure="([0-9A-Z]{26})"\}|\{kind="([a-z_]+)",severity="(?:critical|warning)"\}|\{(?:le|voters|peer_dc|served)="((?:[^"\\]|\\.)+)"\}|\{feature_level="[0-9]+",goversion="[^"]+",version="[^"]+"\})? ([0-9]+(?:\.[0-9]+)?)$`)
+var sample = regexp.MustCompile(`^(copycat_[a-z_]+)(?:\{structure="([0-9A-Z]{26})"\}|\{kind="([a-z_]+)",severity="(?:critical|warning)"\}|\{(?:le|voters|peer_dc|served)="((?:[^"\\]|\\.)+)"\}|\{feature_level="[0-9]+",goversion="[^"]+",version="[^"]+"\}|(\{structure="[0-9A-Z]{26}",name="(?:[^"\\]|\\.)*"(?:,kind="[a-z_]+",severity="(?:critical|warning)")?\}))? ([0-9]+(?:\.[0-9]+)?)$`)
 
 // Samples reads what WriteMetrics writes, and fails for what is not in its format.
 func Samples(t *testing.T, cc interface{ WriteMetrics(io.Writer) error }) map[string]string {
@@ -36,10 +36,11 @@ func Samples(t *testing.T, cc interface{ WriteMetrics(io.Writer) error }) map[st
 		if m == nil || !slices.Contains(typed, m[1]) {
 			t.Fatalf("line %q behind the type of %s", line, typed)
 		}
-		if _, twice := out[m[1]+m[2]+m[3]+m[4]]; twice {
+		key := strings.Join(m[1:6], "")
+		if _, twice := out[key]; twice {
 			t.Errorf("%s is there twice", line)
 		}
-		out[m[1]+m[2]+m[3]+m[4]] = m[5]
+		out[key] = m[6]
 	}
 	return out
 }
