@@ -12,18 +12,11 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
-	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // forEachLevel3Fixture runs a test on the features of level 3 of each release that has them.
 func forEachLevel3Fixture(t *testing.T, test func(t *testing.T, fixture string)) {
-	t.Parallel()
-	for _, release := range released.Since("0.4") {
-		t.Run(release.Number, func(t *testing.T) {
-			t.Parallel()
-			test(t, "testdata/"+release.Short+"-level3")
-		})
-	}
+	forEachFixture(t, "0.4", "-level3", test)
 }
 
 func TestReleasedLevel3OpensWhole(t *testing.T) {
