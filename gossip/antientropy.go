@@ -232,7 +232,8 @@ func (d *directory) nextVoter() *hosted {
 
 // target picks whom to ask for a list, of those who are not being asked.
 func (d *directory) target(h *hosted, voter func() *hosted) (id.Node, bool) {
-	if d.own.nonVoting && h.nonVoting && h.asks < voterAsks && voter() != nil {
+	areBothPods := d.own.nonVoting && h.nonVoting
+	if areBothPods && h.asks < voterAsks && voter() != nil {
 		return voter().node, !d.asking[voter().node]
 	}
 	teller := d.nodes[h.teller]
