@@ -1,6 +1,7 @@
 package copycat
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -165,10 +166,12 @@ func (s *Subscription) Propose(ctx context.Context, change []byte) (result any, 
 // Send proposes a change and does not wait for its outcome: it is applied here and
 // everywhere, or the error channel has a *ProposalError. It blocks while more than
 // Config.WindowBytes are pending. Changes that one goroutine sends are committed in
-// that order, also across the end of a session, unless that has a TTL. The bytes belong to CopyCat from then on. An error
+// that order, also across the end of a session, unless that has a TTL. Send copies the change. An error
 // is a *ProposalError with ErrNeverCommitted, ErrNilProposal or ErrProposalTooLarge, and means that it was not proposed;
 // with the same ctx it would only come again.
-func (s *Subscription) Send(ctx context.Context, change []byte) error { return s.sub.Send(ctx, change) }
+func (s *Subscription) Send(ctx context.Context, change []byte) error {
+	return s.sub.Send(ctx, bytes.Clone(change))
+}
 
 // ReadBarrier waits until the state machine here has applied all that was committed
 // anywhere before the call: what is read from it after that is not out of date

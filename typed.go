@@ -96,7 +96,7 @@ func (t *Typed[S, C, R]) Send(ctx context.Context, change C) error {
 	if err != nil {
 		return err
 	}
-	return t.Subscription.Send(ctx, data)
+	return t.sub.Send(ctx, data)
 }
 
 // encode refuses a change that the program cannot decode, which would make all its copies incomplete.
