@@ -2,10 +2,13 @@ package copycat
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/rig"
+	"github.com/copycat-replication/copycat/raftgroup"
 	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -38,6 +41,29 @@ func TestBoundedStaleness(t *testing.T) {
 		c.Wait(time.Minute, "quiescence without readers", func() bool { return c.status(far).Quiet })
 		c.expect(reader.Unsubscribe(c.ctx()), nil)
 		c.expect(reader.Read(c.ctx(), BoundedStaleness(time.Hour)), ErrClosed)
+	})
+}
+
+// suspendClock also counts the time for which the machines were suspended, unlike Go's monotonic clock.
+type suspendClock struct{ suspended atomic.Int64 }
+
+func (c *suspendClock) Now() time.Time { return time.Now().Add(time.Duration(c.suspended.Load())) }
+
+func TestBoundedStalenessCountsASuspend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes, clock := rig.New(t, 3, 1), new(suspendClock)
+		nodes.Tune = func(cfg *raftgroup.Config) { cfg.BootClock = clock }
+		c := virtualCluster{nodes, nodes.Born(rig.Structure(1), 3, engine.Options{})}
+		far := (c.leader() + 1) % 3
+		writer, reader := c.subscribe(c.leader(), &wordList{}), c.subscribe(far, &wordList{})
+		level := BoundedStaleness(time.Minute)
+		c.expect(reader.Read(c.ctx(), level), nil)
+
+		c.isolate(far)
+		c.propose(writer, "a")
+		c.expect(reader.Read(c.timeout(time.Second), level), nil)
+		clock.suspended.Add(int64(time.Hour))
+		c.expect(reader.Read(c.timeout(time.Second), level), context.DeadlineExceeded)
 	})
 }
 

@@ -145,7 +145,7 @@ var (
 // BoundedStaleness reads see everything that was committed more than d before the call. The first one costs a
 // ReadBarrier. While reads continue, CopyCat repeats the barrier in the background every d/2, so they need no
 // round trip if a barrier takes less than that. Without a quorum they wait once d has passed. Only this
-// node's monotonic clock is used. A d of zero or less means Linearizable.
+// node's clock is used, and it counts a suspend. A d of zero or less means Linearizable.
 func BoundedStaleness(d time.Duration) ReadLevel { return ReadLevel{staleness: max(d, 0)} }
 
 // Staleness returns the bound of a BoundedStaleness level, and zero for any other.

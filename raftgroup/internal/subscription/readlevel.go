@@ -11,7 +11,7 @@ import (
 )
 
 // Bounded staleness needs no leader lease. A completed barrier covers all that was committed before it
-// began, so the copy is never staler than the age of that beginning, by this node's monotonic clock.
+// began, so the copy is never staler than the age of that beginning, by this node's clock that counts suspend.
 
 const (
 	// idleRenewals is how many renewals without a read end the renewing, so that the group can quiesce.
@@ -44,7 +44,7 @@ func (q *Reads) ReadFresh(ctx context.Context, bound time.Duration) error {
 	if bound <= 0 {
 		return q.ReadBarrier(ctx)
 	}
-	if c := q.fresh.newest.Load(); c == nil || q.env.Clock.Now().Sub(c.began) >= bound || q.progress.applied.Load() < c.index {
+	if c := q.fresh.newest.Load(); c == nil || q.env.BootClock.Now().Sub(c.began) >= bound || q.progress.applied.Load() < c.index {
 		if err := q.refresh(ctx); err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ func (q *Reads) ReadFresh(ctx context.Context, bound time.Duration) error {
 
 // refresh runs a barrier and records it.
 func (q *Reads) refresh(ctx context.Context) (err error) {
-	c := &confirmation{began: q.env.Clock.Now()}
+	c := &confirmation{began: q.env.BootClock.Now()}
 	point, err := q.barrier(ctx)
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (q *Reads) renewFreshness(ctx context.Context, r *renewer) {
 	defer r.stop()
 	defer q.fresh.renewer.CompareAndSwap(r, nil)
 	for idle := 0; idle < idleRenewals; idle++ {
-		age := q.env.Clock.Now().Sub(q.fresh.newest.Load().began)
+		age := q.env.BootClock.Now().Sub(q.fresh.newest.Load().began)
 		if q.env.Sleep(ctx, max(r.bound/2-age, minRenewalPause)) != nil {
 			return
 		}
