@@ -92,6 +92,7 @@ and linearizable gets in ten maps. CopyCat uses TLS and a cluster key, and runs 
 
 Then etcd runs the second, with a voting member in each region, its leader in the first, and
 no TLS. It is built from this source tree. -system measures only the system that it names.
+With -host, etcd runs only if -system names it.
 
 With -rtt it runs one case of one's own. A table goes to the terminal, progress and
 how well the emulation held to stderr. Beside the peers, in rounds: compare -scenario centers,

@@ -67,8 +67,9 @@ func regionCases(base wanCase, system string) []wanCase {
 }
 
 // peer returns the options that measure regionsPeer on the same network, or nil if it is not asked for.
+// The peer has no login, so it runs on real hosts only when -system names it.
 func (o *wanOptions) peer() *wanOptions {
-	if !o.given["regions"] || o.given["system"] {
+	if !o.given["regions"] || o.given["system"] || o.onHosts() {
 		return nil
 	}
 	peer := *o

@@ -77,6 +77,9 @@ func TestRegionsChooseSystemsAndCases(t *testing.T) {
 	if mustParse(t, "-quick").peer() != nil {
 		t.Error("etcd runs without -regions")
 	}
+	if mustParse(t, "-regions a,b,c -host a=x -host b=y -host c=z").peer() != nil {
+		t.Error("etcd, which has no login, runs on real hosts without being asked for")
+	}
 }
 
 func TestRegionTable(t *testing.T) {
