@@ -106,10 +106,6 @@ func (r leaderRuling) serve(g *Replica, reply func(bool, error)) {
 	case g.retired:
 	case q != nil && !history.YieldsTo(resp, uint32(len(g.state.Conf.GetVoters())), g.isLeader()):
 		g.onConflict(0, history.Dispute{Node: r.leader, Index: q.Index})
-	case resp.Voters == 0 && d.Term != 0 && d.Node == r.leader && !g.isLeader():
-		// An older binary compares nothing. But it is confirmed, and its own messages were the evidence.
-		// They do not show whether the log here is merely short, so subscriptions end in any case.
-		g.quarantine(&grouppb.Quarantine{Index: d.Index, Leader: r.leader[:], At: g.host.Wall().UnixNano()}, replace)
 	case q != nil:
 		g.quarantine(q, replace)
 	default:
