@@ -273,10 +273,11 @@ func (t *tracker) answer() {
 	defer t.mu.Unlock()
 	for from, r := range t.waiting {
 		m := t.members[from]
+		hasTurn := !t.answering[from] && len(t.answering) < maxAnswering
 		switch {
 		case time.Since(r.at) >= t.timing.retry: // the peer asks again
 			delete(t.waiting, from)
-		case m != nil && m.alive && !t.answering[from] && len(t.answering) < maxAnswering:
+		case m != nil && m.alive && hasTurn:
 			delete(t.waiting, from)
 			t.answering[from] = true
 			t.start(job{node: from, to: m.target(from), since: r.since, answer: true})

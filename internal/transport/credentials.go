@@ -83,7 +83,8 @@ func (t *Transport) authenticated(c *conn, me *identity, inbound bool) error {
 	if outer, ok := c.raw.(tunnel); ok {
 		e.relay = outer.evidence
 	}
-	c.evidence, c.plain = e, len(e.under.key) > 0 && e.key == nil || e.under.outbound != nil && !certified
+	lacksKey, lacksCertificate := len(e.under.key) > 0 && e.key == nil, e.under.outbound != nil && !certified
+	c.evidence, c.plain = e, lacksKey || lacksCertificate
 	t.mu.Lock()
 	if _, tracked := t.conns[c.raw]; tracked {
 		t.conns[c.raw] = e

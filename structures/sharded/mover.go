@@ -117,7 +117,9 @@ func (m *mover) moveSegment(ctx context.Context, from pb.Progress) error {
 			return copycat.ErrNoQuorum
 		}
 		for _, step := range out.Steps(limits) {
-			if arrived && step.Command.Chunk != nil || destination.Head.GetTimed() && step.Command.StartTiming {
+			repeatsChunk := arrived && step.Command.Chunk != nil
+			repeatsTiming := destination.Head.GetTimed() && step.Command.StartTiming
+			if repeatsChunk || repeatsTiming {
 				continue
 			}
 			if step.Command.Release != nil {

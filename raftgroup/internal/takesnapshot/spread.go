@@ -82,10 +82,12 @@ func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse,
 				limit = fetchPatience
 			}
 		}
+		hasStalled := now.Sub(progressAt) >= limit
 		for _, p := range probes {
+			isFutile := t.isAway(p.node) || errors.Is(p.keeps, errCannotDrop)
 			if t.isDone(p) {
 				t.checked[p.node] = nil
-			} else if isFutile := t.isAway(p.node) || errors.Is(p.keeps, errCannotDrop); ended == nil && (isFutile || now.Sub(progressAt) >= limit) {
+			} else if ended == nil && (isFutile || hasStalled) {
 				t.checked[p.node] = p.cause()
 			}
 		}
