@@ -208,11 +208,3 @@ func TestLateDigestsReplaceASnapshot(t *testing.T) {
 		c.expectFresh(t, odd, "a", "b")
 	})
 }
-
-// digestOnly has no other optional method, so it needs no feature level until it returns a digest.
-type digestOnly struct {
-	StateMachine
-	digest []byte
-}
-
-func (d digestOnly) StateDigest() []byte { return d.digest }
