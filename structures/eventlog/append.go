@@ -37,7 +37,8 @@ func (l *Log[T]) Append(ctx context.Context, values ...T) (offset uint64, err er
 	if err != nil {
 		return 0, l.handle.Wrap("append", err)
 	}
-	if !l.hints.tight.Load() { // otherwise it must not overtake the appends that wait
+	// It must not overtake the appends that wait, unless it carries the choice that ends their wait.
+	if !l.hints.tight.Load() || l.unstoredChoice.Load() {
 		if offset, err = l.tryAppend(ctx, encoded); !errors.Is(err, structures.ErrFull) {
 			return offset, l.handle.Wrap("append", err)
 		}

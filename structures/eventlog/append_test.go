@@ -59,6 +59,20 @@ func expectSeries(t *testing.T, metrics string, series ...string) {
 	}
 }
 
+// The handle was opened during the upgrade. Since that became final, another handle has switched the log and filled it.
+func TestUnstoredChoiceWaitsForNoConsumer(t *testing.T) {
+	rig.Simulate(t, 1, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
+		l := openFull(ctx, t, c.Nodes[0])
+		rig.Is(t, l.SetOffset(ctx, "slow", 1), nil)
+		l.unstoredChoice.Store(true)
+
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		rig.Must(l.Append(brief, 1))(t)
+		rig.Equal(t, rig.Must(l.Status(ctx))(t).Oldest, 2)
+	})
+}
+
 func TestFullLogWaitsForItsSlowestConsumer(t *testing.T) {
 	rig.Simulate(t, 2, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
 		l, other := openFull(ctx, t, c.Nodes[0]), rig.Must(Open[int](ctx, c.Nodes[1], "l"))(t)
