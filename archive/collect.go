@@ -326,7 +326,7 @@ func (c *collector) keep(e extent) extent {
 
 // assemble compares the tracks with the state. The structures in held stay as they are, and become stale.
 func (c *collector) assemble(held map[id.Structure]bool) (r *round, entries []byte) {
-	r = &round{stamp: stamp{Seq: c.state.Seq + 1, Began: c.began, Slack: c.slack()}, Jumped: c.clock.jumped}
+	r = &round{stamp: stamp{Seq: c.state.Seq + 1, Began: c.began, Slack: c.slack(), FinalLevel: c.node.Upgrade().Final}, Jumped: c.clock.jumped}
 	r.Ended = max(c.clock.at(c.ended), c.began) + 1 // rounded up
 	for key, s := range c.state.Structures {
 		switch {

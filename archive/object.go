@@ -40,7 +40,7 @@ import (
 // of the one before. A base is a structure's data as in a backup, of at most 1 TiB, in parts of 4 MiB. Entries are
 // stored as they are there.
 //
-// A state's Keep, Start and Descent, a head's Sum and SumFrom, a gap's Step and a round's Jumped are optional, and
+// A state's Keep, Start and Descent, a head's Sum and SumFrom, a gap's Step and a round's Jumped and FinalLevel are optional, and
 // ed47a612 drops them. A Sealed round has no checksum of the one before, so that release reports corruption there, and
 // never takes a sealed timeline's end for the latest moment. TestGoldenArchive restores an archive of version 1, and
 // FuzzArchive alters it.

@@ -38,7 +38,7 @@ type Reader struct {
 	// Stale are the structures that are older than the moment, or left out. It is empty without [Point.AllowIncomplete].
 	Stale []Structure
 
-	round  instant // when the moment's round ended
+	round  stamp // of the moment
 	pipe   *io.PipeReader
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -99,8 +99,8 @@ func Open(ctx context.Context, store Store, at Point) (*Reader, error) {
 	go func() {
 		defer close(r.done)
 		defer context.AfterFunc(ctx, func() { _ = out.CloseWithError(ctx.Err()) })() // it never fails
-		err := t.writeBackup(ctx, out, r.Time, selected)
-		_ = out.CloseWithError(t.explainAt(ctx, err, r.round)) // nil is io.EOF
+		err := t.writeBackup(ctx, out, r.Time, r.round.FinalLevel, selected)
+		_ = out.CloseWithError(t.explainAt(ctx, err, r.round.Ended)) // nil is io.EOF
 	}()
 	return r, nil
 }
@@ -164,7 +164,7 @@ func (r *Reader) locate(ctx context.Context, t *timeline, p Point) ([]*structure
 	} else if at > through+s.Slack {
 		return nil, &NotCoveredError{Time: p.Time}
 	}
-	r.round = s.Ended
+	r.round = s.stamp
 	r.Time = min(at, max(s.Ended, quiet)).time()
 	selected, err := s.selected(p.Structures)
 	if err != nil {

@@ -51,6 +51,8 @@ type stamp struct {
 	Began, Ended, Slack instant
 	// Written counts the bytes that the timeline's writers have stored before this round.
 	Written int64
+	// FinalLevel is the feature level up to which the cluster's upgrade is final.
+	FinalLevel uint32 `json:",omitempty"`
 }
 
 // round is the object that one poll of the cluster yields.

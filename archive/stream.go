@@ -24,7 +24,7 @@ const readAhead = 16 << 20
 
 // writeBackup writes the structures as a backup. Each section is a base, with the archived entries inserted between
 // its log and its snapshot.
-func (t *timeline) writeBackup(ctx context.Context, to io.Writer, moment time.Time, structures []*structure) error {
+func (t *timeline) writeBackup(ctx context.Context, to io.Writer, moment time.Time, finalLevel uint32, structures []*structure) error {
 	name, _, _ := strings.Cut(t.name, "-")
 	cluster, err := id.ParseCluster(name)
 	if err != nil {
@@ -44,7 +44,7 @@ func (t *timeline) writeBackup(ctx context.Context, to io.Writer, moment time.Ti
 	for i, s := range structures {
 		export, err := t.withHead(&section{ctx: ctx, feed: f, left: counts[i]}, s)
 		if err == nil {
-			export, err = backup.WithLabel(export, catalog.Label{Name: s.Name, Kind: s.Kind})
+			export, err = backup.WithLabel(export, catalog.Label{Name: s.Name, Kind: s.Kind}, finalLevel)
 		}
 		if err == nil {
 			err = out.Section(s.ID, s.Base.Bytes+s.logBytes(), export)

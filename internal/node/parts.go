@@ -100,7 +100,7 @@ func (n *Node) Call(ctx context.Context, nodeID, service string, request []byte)
 func (n *Node) backups() backup.Node {
 	return backup.Node{
 		Owner: n, Log: n.log, Host: n.host, Catalog: n.catalog, Groups: n.Groups(), Peers: &n.peers, Names: &n.names,
-		NonVoting: n.config.NonVoting, SpoolFS: n.stores.Files, SpoolDir: n.stores.Path,
+		NonVoting: n.config.NonVoting, Final: n.upgrade.FinalLevel(), SpoolFS: n.stores.Files, SpoolDir: n.stores.Path,
 		Reservations: &n.structures.Reservations, Reserve: n.reserveOnPeers,
 	}
 }

@@ -162,7 +162,7 @@ func (s Shelf) writeSection(ctx context.Context, r shelved, out *backupfile.Writ
 	if err != nil {
 		return err
 	}
-	labeled, err := backup.WithLabel(x, r.label)
+	labeled, err := backup.WithLabel(x, r.label, 0)
 	if err == nil {
 		err = out.Section(r.group.Structure, x.Info.Bytes, labeled)
 	}

@@ -35,6 +35,7 @@ type Node struct {
 	Peers     *peers.View
 	Names     *names.Registry
 	NonVoting bool
+	Final     uint32 // the cluster's final feature level
 	SpoolFS   vfs.FS
 	SpoolDir  string
 
@@ -69,6 +70,8 @@ type Info struct {
 	Structures []Structure
 	Deleted    []id.Structure
 	Shortfall  string
+
+	finalLevel uint32 // of the cluster, as the last section has it; zero if it does not say
 }
 
 // Structure describes one structure in a backup.

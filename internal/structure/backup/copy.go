@@ -215,7 +215,7 @@ func (b *copier) copy(ctx context.Context, r catalog.Record, small *raftgroup.Ex
 
 func (b *copier) write(r catalog.Record, x *raftgroup.Export) (*shardset.Group, error) {
 	complete := false
-	labeled, err := WithLabel(x, r.Label)
+	labeled, err := WithLabel(x, r.Label, b.node.Final)
 	if err != nil {
 		return nil, err
 	}

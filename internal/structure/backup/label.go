@@ -13,43 +13,58 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// A section starts with the length of its ExportHead. A label is the head's first field, which older builds
-// skip: labelTag, the size as a varint of two bytes, and then the kind, a zero byte and the name.
+// A section starts with the length of its ExportHead. The head's first fields say what its replica does not know, and
+// older builds skip them. Both are optional:
+//
+//   - labelTag, the size as a varint of two bytes, and then the kind, a zero byte and the name
+//   - finalTag, and the cluster's final feature level in one byte
 const (
 	labelTag    = 15<<3 | 2 // field 15, length-delimited
+	finalTag    = 14 << 3   // field 14, a varint
 	lengthBytes = 4
 	labelHead   = 3
+	finalBytes  = 2
 )
 
-// WithLabel adds a label to an export.
-func WithLabel(export io.Reader, l catalog.Label) (io.Reader, error) {
-	if l.Name == "" {
-		return export, nil
-	}
-	start, text := make([]byte, lengthBytes), l.Kind+"\x00"+l.Name
+// WithLabel adds a label to an export, and the cluster's final level unless that is zero.
+func WithLabel(export io.Reader, l catalog.Label, finalLevel uint32) (io.Reader, error) {
+	start := make([]byte, lengthBytes)
 	if _, err := io.ReadFull(export, start); err != nil {
 		return nil, err
 	}
-	binary.LittleEndian.PutUint32(start, binary.LittleEndian.Uint32(start)+uint32(labelHead+len(text)))
-	start = append(start, labelTag, byte(len(text))|0x80, byte(len(text)>>7))
-	return io.MultiReader(bytes.NewReader(start), strings.NewReader(text), export), nil
+	if text := l.Kind + "\x00" + l.Name; l.Name != "" {
+		start = append(start, labelTag, byte(len(text))|0x80, byte(len(text)>>7))
+		start = append(start, text...)
+	}
+	if finalLevel != 0 {
+		start = append(start, finalTag, byte(finalLevel))
+	}
+	binary.LittleEndian.PutUint32(start, binary.LittleEndian.Uint32(start)+uint32(len(start)-lengthBytes))
+	return io.MultiReader(bytes.NewReader(start), export), nil
 }
 
-// peekLabel returns a section's label, if it has one, and a reader of the whole section.
-func peekLabel(section io.Reader, s id.Structure) (catalog.Label, io.Reader, error) {
+// peekLabel returns what WithLabel has added to a section, and a reader of the whole section.
+func peekLabel(section io.Reader, s id.Structure) (_ catalog.Label, finalLevel uint32, whole io.Reader, _ error) {
 	var seen bytes.Buffer
 	_, err := io.CopyN(&seen, section, lengthBytes+labelHead)
-	if head := seen.Bytes(); err == nil && head[lengthBytes] == labelTag {
-		size, _ := binary.Uvarint(head[lengthBytes+1:])
-		_, err = io.CopyN(&seen, section, int64(size))
+	text, rest := "", seen.Bytes()[min(seen.Len(), lengthBytes):]
+	if err == nil && rest[0] == labelTag {
+		size, _ := binary.Uvarint(rest[1:])
+		if _, err = io.CopyN(&seen, section, int64(size)+finalBytes); err == nil {
+			rest = seen.Bytes()[lengthBytes+labelHead:]
+			text, rest = string(rest[:size]), rest[size:]
+		}
 	}
 	if err != nil && err != io.EOF { // the loader reports a short section
-		return catalog.Label{}, nil, err
+		return catalog.Label{}, 0, nil, err
 	}
-	kind, name, _ := strings.Cut(seen.String()[min(seen.Len(), lengthBytes+labelHead):], "\x00")
+	if err == nil && rest[0] == finalTag {
+		finalLevel = uint32(rest[1])
+	}
+	kind, name, _ := strings.Cut(text, "\x00")
 	label := shardset.Label(name, kind)
 	if err := (catalog.Labeled{Structure: s, Label: label}).Check(); err != nil {
-		return catalog.Label{}, nil, fmt.Errorf("%w: its label: %w", raftgroup.ErrMalformedExport, err)
+		return catalog.Label{}, 0, nil, fmt.Errorf("%w: its label: %w", raftgroup.ErrMalformedExport, err)
 	}
-	return label, io.MultiReader(&seen, section), nil
+	return label, finalLevel, io.MultiReader(&seen, section), nil
 }

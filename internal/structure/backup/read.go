@@ -97,7 +97,7 @@ func (r *reader) readAll(section func(part) error) (_ Info, err error) {
 		case s.IsZero() || s == catalog.ID:
 			return Info{}, fmt.Errorf("%w: it has the reserved ID %s", backupfile.ErrCorrupt, s)
 		}
-		if r.labels[s], r.section, err = peekLabel(r.file, s); err == nil {
+		if r.labels[s], r.info.finalLevel, r.section, err = peekLabel(r.file, s); err == nil {
 			err = section(part{id: s})
 		}
 		if err != nil && !errors.Is(err, backupfile.ErrAbandoned) {

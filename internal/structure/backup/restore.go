@@ -63,7 +63,7 @@ func Restore(ctx context.Context, r io.Reader, to Target, opt RestoreOptions) (i
 		return err
 	})
 	if err == nil {
-		err = target.SetAncestor(info.ClusterID)
+		err = target.SetAncestor(info.ClusterID, info.finalLevel)
 	}
 	if err != nil {
 		return Info{}, errors.Join(restoreError(err), target.Abort())

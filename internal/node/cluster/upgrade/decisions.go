@@ -6,5 +6,6 @@ package upgrade
 //     daily would never finalize.
 //   - An upgrade to a level without automatic raises is not opened. Finalizing it would protect nothing, and would
 //     claim that a rollback is over while it is still possible.
-//   - Only a restored directory takes its final level from its structures. Elsewhere the levels are known only after
-//     the log is replayed, and by then one call of a newer feature could have finalized the upgrade for all structures.
+//   - Only a restored directory also takes its final level from its structures, because older backups do not record it.
+//     Elsewhere the levels are known only after the log is replayed, and by then one call of a newer feature could have
+//     finalized the upgrade for all structures.

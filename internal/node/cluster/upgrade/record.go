@@ -113,6 +113,8 @@ func initial(self datadir.Identity, level uint32) datadir.Upgrade {
 		r.Final = lastUnrecorded
 	case r.Final == 0:
 		r.Final = Ungated
+	case r.Level == 0: // a restore has stored the backup's final level
+		r.Final, r.Cause = min(r.Final, level), uint8(Restored)
 	}
 	r.Waiting = r.Final < level && (r.Waiting || r.Level != level)
 	r.Level = level

@@ -47,9 +47,9 @@ func BeginRestore(fsys vfs.FS, dir string, node id.Node, cluster id.Cluster) (*R
 	return r, nil
 }
 
-// SetAncestor records the cluster that the backup was taken from.
-func (r *Restoring) SetAncestor(cluster string) error {
-	r.id.Ancestors = []string{cluster}
+// SetAncestor records the cluster that the backup was taken from, and its final level if that is known.
+func (r *Restoring) SetAncestor(cluster string, finalLevel uint32) error {
+	r.id.Ancestors, r.id.Upgrade.Final = []string{cluster}, finalLevel
 	return r.writeIdentity()
 }
 

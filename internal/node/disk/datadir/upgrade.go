@@ -2,7 +2,7 @@ package datadir
 
 // Upgrade is a node's record of its cluster's upgrade. Package upgrade has the rules.
 type Upgrade struct {
-	// Level is the feature level of the build that wrote the record. It is zero if there is no record.
+	// Level is the feature level of the build that wrote the record. It is zero if there is no record, or only a restore's Final.
 	Level uint32 `json:"level"`
 	// Final is the feature level up to which structures may be raised automatically, and Cause why it has that value.
 	Final uint32 `json:"final"`
