@@ -286,3 +286,32 @@ func checkFollowerErasesNothing(c countingCluster, follow func(countingCluster, 
 	}
 	put("third")
 }
+
+// A writer's empty base has no kind, and a follower that keeps up loads no snapshot.
+func TestFollowerThatLoadedNothingErasesNoTypedMachine(t *testing.T) {
+	t.Parallel()
+	simulateCounting(t, 1, 50, func(c countingCluster) {
+		ctx, cc := c.t.Context(), c.Node(0)
+		writer, err := copycat.SubscribeToDataStructureWith(ctx, cc, countedID, nil)
+		c.check(err)
+		c.check(writer.Propose(ctx, []byte("1")))
+		sum := copycat.TypedMachine[int, int, int]{Apply: func(sum *int, n int, _ copycat.Commit) int { *sum += n; return *sum }}
+		first, err := sum.Subscribe(ctx, cc, countedID)
+		c.check(err)
+		c.check(first.ReadBarrier(ctx))
+		c.follow(cc, func() ([]byte, error) { return fmt.Append(nil, time.Now()), nil })
+		time.Sleep(time.Second)
+		c.check(copycat.TakeSnapshot(ctx, cc, countedID)) // asks the oldest copy
+		c.check(first.Unsubscribe(ctx))
+
+		c.check(writer.Propose(ctx, []byte("2")))
+		if err := copycat.TakeSnapshot(ctx, cc, countedID); !errors.Is(err, copycat.ErrNoSnapshot) || !strings.Contains(err.Error(), "another kind") {
+			c.t.Fatalf("TakeSnapshot returns %v", err)
+		}
+		second, err := sum.Subscribe(ctx, cc, countedID)
+		c.check(err)
+		if got, err := second.Propose(ctx, 4); got != 7 || err != nil {
+			c.t.Errorf("the sum is %d, %v; want 7", got, err)
+		}
+	})
+}

@@ -107,7 +107,21 @@ func (s snapshots) knownRefusal(at *grouplog.State) error {
 	if commits, cause := s.evidence.lastRefusal(); cause != nil && commits == at.Commits && s.cfg.Machine == nil {
 		return cause
 	}
+	s.noteNewestKind()
 	return s.evidence.checkKind()
+}
+
+// noteNewestKind learns the structure's kind from the newest snapshot. A writer's empty base has no kind, and a subscriber
+// that keeps up loads no snapshot. If the file cannot be read, the last known kind stands.
+func (s snapshots) noteNewestKind() {
+	g := s.source()
+	if g == nil || s.evidence.checksKind {
+		return
+	}
+	if at, err := g.OpenSnapshot(); err == nil && at.Reader != nil {
+		_, _, _ = s.plaintext(at)
+		s.closeReader(at.Reader)
+	}
 }
 
 // refusePartial refuses a snapshot that may be less than the whole state. The error channel gets nothing, because
