@@ -65,7 +65,7 @@ func (l *Losses) noteUnknown(data []byte, shape *Shape, set Filter, subject func
 		if !found {
 			return false
 		}
-		l.dropped = describe(field)
+		l.dropped = fmt.Errorf("%w; if it is new and still unused, tag it omitzero, or omitempty for a map or slice", describe(field))
 	}
 	field, found := shape.Unknown(data, set)
 	if found {
