@@ -49,6 +49,7 @@ func (s *Service) sight(ctx context.Context, node id.Node) (seen sighting) {
 	recorded, _ := s.Peers.Recorded(node)
 	seen.visit = visitor{s.Network, s.Transport.Greet}.visit(ctx, node, recorded.Transport)
 	ways.Wait()
+	seen.roundTrip, _ = s.Transport.RTT(node)
 	return seen
 }
 

@@ -131,3 +131,19 @@ func TestNoPromotionBesideADistantPrimary(t *testing.T) {
 		})
 	}
 }
+
+// Over this link not even a dial or a ping returns within the probe.
+func TestNoPromotionBesideAPrimaryBeyondTheProbe(t *testing.T) {
+	twoSites(t, 1, func(_ *testing.T, s sites) {
+		m := s.open(0, "m")
+		s.settle()
+		s.SetLatency(0, 1, 1250*time.Millisecond)
+		for i := range 60 {
+			s.put(m, "k", i)
+			time.Sleep(time.Second)
+		}
+		s.refused(1, copycat.PromoteOptions{}, "n0", "may be running", "-other-site-stopped")
+		s.loseA()
+		s.promote(1, copycat.PromoteOptions{OtherSiteStopped: true})
+	}, nameNode, func(_ int, cfg *copycat.Config) { cfg.ClusterKey = bytes.Repeat([]byte{1}, 32) })
+}
