@@ -54,6 +54,9 @@ func forget(ctx context.Context, t *task) error {
 		switch {
 		case n.Life != "":
 			return fmt.Errorf("node %s has a replica of %s: recover it from there, if its quorum is lost, or delete it", n.NodeID, n.Life)
+		case n.Runs:
+			return fmt.Errorf("node %s runs, and may have a replica, but does not answer (%s): repair the connection, "+
+				"or stop that node and remove it with copycat remove-node", n.NodeID, n.Error)
 		case n.Error != "":
 			_, _ = fmt.Fprintf(t.out, "  %s  does not answer: %s\n", n.NodeID, n.Error)
 		default:

@@ -1,6 +1,10 @@
 package main
 
 import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -55,4 +59,32 @@ func TestForget(t *testing.T) {
 		t.Errorf("created anew: %v", err)
 	}
 	t.Logf("as it was printed:\n%s", tr.out.String()) // for docs/operations/recovery.md; shown with -v
+}
+
+// The holder runs, and the other node's callback rejects it. With another key, gossip fails too.
+func TestNoForgettingBesideARejectedHolder(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	asker, holder := config(t, "berlin"), config(t, "oslo")
+	certs := filepath.Join(t.TempDir(), "certs")
+	expect(t, 0, "created", "certs", certs, "berlin="+asker.Hostname, "oslo="+holder.Hostname)
+	for _, c := range []*copycat.Config{asker, holder} {
+		c.TLS, c.ClusterKey = tlsOf(t, filepath.Join(certs, c.DataCenter)), bytes.Repeat([]byte{1}, 32)
+	}
+	berlin := start(t, asker)
+	holder.PeersToContact = []string{berlin.Status().GossipAddress}
+	oslo := start(t, holder)
+	s, err := oslo.AllocateNewDataStructure(copycat.WithPinnedDataCenters("oslo"), copycat.WithDataCenterReplicas(1))
+	noError(t, err)
+	noError(t, berlin.WaitHealthy(t.Context()))
+
+	berlin.Shutdown()
+	asker.TLS.VerifyConnection = func(tls.ConnectionState) error { return errors.New("revoked") }
+	asker.ClusterKey = bytes.Repeat([]byte{2}, 32)
+	start(t, asker)
+	expect(t, 0, "", "resume", "-yes", asker.CopyCatDataDir)
+	expect(t, 1, "runs, and may have a replica", "forget", "-yes", "-structure", s.String(), asker.CopyCatDataDir)
+	// The way past also works if a stranger that cannot be stopped has the lost node's address.
+	expect(t, 0, "removed", "remove-node", "-yes", "-node", oslo.Status().NodeID, asker.CopyCatDataDir)
+	expect(t, 0, "the ID is free", "forget", "-yes", "-structure", s.String(), asker.CopyCatDataDir)
 }

@@ -58,7 +58,7 @@ func (me *identity) startTLS(ctx context.Context, raw net.Conn, address string, 
 	switch {
 	case err == nil:
 		return me.bind(newTLSConn(c, under, certified))
-	case !certified && ctx.Err() == nil && isRejection(tlsError{err}):
+	case !certified && ctx.Err() == nil && IsRejection(tlsError{err}):
 		return nil, fmt.Errorf("%w: %w", ErrKeyAlone, tlsError{err})
 	}
 	return nil, tlsError{err}

@@ -286,7 +286,7 @@ func TestNothingOnThePathForcesClearText(t *testing.T) {
 						tc.between(t.Context(), from, to)
 					}
 				})
-				if _, err := a.Call(t.Context(), nodeID(2), 1, secretText); !errors.Is(err, tc.want) || !errors.Is(err, ErrNotSent) || !isRejection(err) {
+				if _, err := a.Call(t.Context(), nodeID(2), 1, secretText); !errors.Is(err, tc.want) || !errors.Is(err, ErrNotSent) || !IsRejection(err) {
 					t.Errorf("got %v, want %v", err, tc.want)
 				}
 			})

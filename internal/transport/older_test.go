@@ -64,7 +64,7 @@ func TestOlderListenerIsRefused(t *testing.T) {
 		me := identity{cluster: clusterID(1), node: nodeID(1), key: test.key, clearText: true}
 		listener := &script{Reader: bytes.NewReader(test.answer)}
 		_, err := me.dialHandshake(listener, nodeID(2), purposeCalls, 0)
-		if !errors.Is(err, ErrOlderVersion) || !isRejection(err) || !strings.Contains(err.Error(), OlderVersionRemedy) {
+		if !errors.Is(err, ErrOlderVersion) || !IsRejection(err) || !strings.Contains(err.Error(), OlderVersionRemedy) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if sent := bytes.Count(listener.said.Bytes(), []byte(recordMagic)); sent != 1 {

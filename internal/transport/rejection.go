@@ -48,8 +48,8 @@ func (e tlsError) Error() string {
 
 func (e tlsError) Unwrap() error { return e.cause }
 
-// isRejection reports whether a handshake failed because one side does not accept the other.
-func isRejection(err error) bool {
+// IsRejection reports whether a handshake failed because one side does not accept the other.
+func IsRejection(err error) bool {
 	versionsDiffer := errors.Is(err, ErrNewerVersion) || errors.Is(err, ErrOlderVersion)
 	if versionsDiffer || errors.Is(err, ErrBadKey) || errors.Is(err, ErrWrongCluster) || errors.Is(err, errDowngrade) {
 		return true

@@ -40,7 +40,7 @@ func (t *Transport) connectThrough(ctx context.Context, me *identity, via, to id
 func (t *Transport) shakeHandsThrough(ctx context.Context, me *identity, via, to id.Node, address string, use purpose) (*conn, error) {
 	raw, err := t.openTunnel(ctx, via, to)
 	// Not wrapped: ErrRefused or a refusal would be taken for the destination's.
-	if isRejection(err) {
+	if IsRejection(err) {
 		return nil, fmt.Errorf("%w %s: %s", errRelayRejection, via, err.Error())
 	}
 	if err != nil {

@@ -88,7 +88,7 @@ func (t *Transport) connect(ctx context.Context, p *peer, use purpose) (*conn, e
 		case ctx.Err() != nil:
 		case current.Err() != nil:
 			continue
-		case isRejection(err):
+		case IsRejection(err):
 			p.onRejection()
 		case !isAnswer(err):
 			p.suspect()

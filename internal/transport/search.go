@@ -133,7 +133,7 @@ func (s *search) dialThrough(ctx context.Context, via id.Node) {
 	s.dials.Go(func() {
 		c, err := s.peer.t.connectVia(ctx, s.peer, via, purposeFetch)
 		if err != nil {
-			if isRejection(err) || errors.Is(err, errRelayRejection) {
+			if IsRejection(err) || errors.Is(err, errRelayRejection) {
 				s.rejected.Add(1)
 			}
 			s.results <- direct

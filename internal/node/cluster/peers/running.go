@@ -2,9 +2,11 @@ package peers
 
 import (
 	"context"
+	"errors"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/transport"
 )
 
 // Running begins to check whether a node runs, for an operation that is safe only if the node is lost. The returned
@@ -20,7 +22,8 @@ func (v *View) Running(ctx context.Context, node id.Node) (despite func(error) b
 		responds <- false
 	}
 	return func(err error) bool {
-		rejects := rpc.IsRejection(err) && !rpc.IsOtherProtocol(err)
+		isStranger := rpc.IsOtherProtocol(err) || errors.Is(err, transport.ErrWrongCluster)
+		rejects := transport.IsRejection(err) && !isStranger
 		if rejects || rpc.IsOtherProcess(err) {
 			return true
 		}
