@@ -74,8 +74,9 @@ func (p prefetch) serve(g *Replica, reply func(bool, error)) {
 		return
 	}
 	g.carryOut(g.snaps.Prefetch(g.snapshotFacts(), p.ref))
-	notAnnouncedYet := p.ref.Index > g.state.Announced.Ref.Index && p.ref.Index <= g.lastIndex
-	reply(notAnnouncedYet || g.files.IsPinned(p.ref), nil)
+	notAnnouncedYet := p.ref.Index > g.state.Announced.Ref.Index
+	mayCatchUp := !g.quorumLost && g.health.MayWrite() // after a restart, its leader may not have reached it yet
+	reply(notAnnouncedYet && mayCatchUp || g.files.IsPinned(p.ref), nil)
 }
 
 // loadPoint opens what a delivery starts from: the newest snapshot held, with
