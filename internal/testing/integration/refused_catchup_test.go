@@ -210,6 +210,24 @@ func TestCatchUpOfARefusedLogSurvivesEvents(t *testing.T) {
 	}
 }
 
+func TestPreferredVoterGetsTheLeadAfterItsReplay(t *testing.T) {
+	long.Only(t)
+	duringRefusedCatchUp(t, func(l *refusedLog) {
+		l.await("the catch-up", func() bool { return l.status(returning).Commits >= missedChanges })
+		l.Stop(leading)
+		modelrig.Is(l.t, l.Start(leading), nil)
+		l.SlowReads(leading, &virtual.Volume{PerByte: 400 * time.Nanosecond})
+		stop := l.keepWriting()
+		if time.Sleep(35 * time.Second); l.status(leading).Commits >= missedChanges {
+			l.t.Error("the replay has ended too early")
+		}
+		l.await("the preferred leader", func() bool { return l.status(leading).Role == "leader" })
+		if longest := stop(); longest > 500*time.Millisecond {
+			l.t.Errorf("a write took %v", longest)
+		}
+	})
+}
+
 func TestDeletionEndsTheCatchUpOfARefusedLog(t *testing.T) {
 	long.Only(t)
 	duringRefusedCatchUp(t, func(l *refusedLog) {

@@ -25,6 +25,17 @@ type lagTracker struct {
 	commit uint64 // at the previous look
 	at     time.Time
 	paidAt map[id.Replica]time.Time
+	// replays has the members that still apply the log that they started with. They write at once, so they do not lag.
+	replays map[id.Replica]bool
+}
+
+// NoteReplay records whether a member replays its log, as each of its acknowledgements says.
+func (b *Rebalancer) NoteReplay(r id.Replica, replays bool) {
+	if replays {
+		lazymap.Put(&b.lag.replays, r, true)
+	} else {
+		delete(b.lag.replays, r)
+	}
 }
 
 // observe takes in one look at the group.
@@ -48,7 +59,7 @@ func (l *lagTracker) isSlow(g *pass, r id.Replica) bool {
 	if r == g.Self {
 		return l.debt(g, r) >= slowLeader
 	}
-	return l.debt(g, r) >= slowVoter || g.isDelayed(r)
+	return l.debt(g, r) >= slowVoter || g.isDelayed(r) || l.replays[r]
 }
 
 // passOverSlow keeps the planner from choosing a slow voter to lead, if another one can.

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/appendflow"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/history"
 	"github.com/copycat-replication/copycat/raftgroup/internal/raftcodec"
@@ -116,6 +117,9 @@ func (g *Replica) onMessage(m *raftpb.Message, from id.Node) {
 		return
 	}
 	g.leader.routes.OnAnswer(m, g.now)
+	if appendflow.IsAcknowledgement(m) {
+		g.leader.rebalancer.NoteReplay(id.Replica(m.GetFrom()), appendflow.TellsReplay(m))
+	}
 	switch {
 	case m.GetFrom() == g.lead && wire.IsFromLeader(m):
 		g.leaderContact.heardAt = g.now

@@ -225,6 +225,32 @@ func TestTransferDuringACheapReplaySucceeds(t *testing.T) {
 	}
 }
 
+// It might decline, and the group would then stall for an election timeout.
+func TestLeaderPassesOverAVoterThatReplays(t *testing.T) {
+	t.Parallel()
+	for replays, other := range map[int]int{2: 3, 3: 2} {
+		s := newDiskScene(t, layout{sites: "aaa"})
+		successor := func() (to id.Replica) {
+			s.must(s.inStep(s.node(1), func(g *Replica) {
+				v := g.leader.view(g, g.host.LiveNodes())
+				v.Centers = dataCenters(v.Nodes, g.host.Node)
+				to, _ = g.leader.rebalancer.SuccessorAtShutdown(v, func(id.Node) bool { return false }, func(id.Node) bool { return true })
+			}))
+			return to
+		}
+		usual := successor()
+		s.holdFetches()
+		s.restart(replays)
+		if s.pass(4 * sceneTick); successor() != id.Replica(other) {
+			t.Errorf("while replica %d replays, the successor is %d", replays, successor())
+		}
+		s.releaseFetches()
+		if s.pass(4 * sceneTick); successor() != usual {
+			t.Errorf("after the replay of replica %d, the successor is %d, not %d", replays, successor(), usual)
+		}
+	}
+}
+
 // No election timeout ends in a scene, so only the start can make the replica campaign.
 func TestSoleVoterLeadsAfterItsReplay(t *testing.T) {
 	t.Parallel()

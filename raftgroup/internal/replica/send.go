@@ -58,6 +58,9 @@ func (g *Replica) send(m *raftpb.Message) {
 	case raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
 		return // only a leader asks, and only for itself: one that has stepped down meanwhile gets no answer
 	}
+	if g.replaying && appendflow.IsAcknowledgement(m) {
+		appendflow.TellReplay(m)
+	}
 	to := id.Replica(m.GetTo())
 	node, ok := g.nodeOf(to)
 	if !ok || g.hinted.OnSend(m, g.now, max(g.host.TickInterval, g.clock.Pause(&g.host.Config))) {
