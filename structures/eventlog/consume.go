@@ -50,12 +50,17 @@ func (l *Log[T]) consume(c *base.Consumer, name string, handle func(context.Cont
 	if err := l.handle.RequireFor(c.Intake, base.V3, "Log.Consume"); err != nil {
 		return err
 	}
-	if err := l.register(c.Intake, name); err != nil {
+	registered, err := l.register(c.Intake, name)
+	if err != nil {
 		return base.WithCause(err, c.Cause())
+	}
+	level := copycat.Linearizable
+	if registered { // the copy has applied all that was committed before that change
+		level = copycat.LocalRead
 	}
 	var from consumer
 	var oldest uint64
-	err = l.handle.Read(c.Intake, nil, func() {
+	err = l.handle.Read(c.Intake, []copycat.ReadLevel{level}, func() {
 		from, _ = l.machine.consumers.Get(consumer{name: name})
 		oldest = l.machine.oldest()
 	})
@@ -104,15 +109,14 @@ func (l *Log[T]) consume(c *base.Consumer, name string, handle func(context.Cont
 }
 
 // register stores Oldest for a consumer that has not started, if the log may keep events for it. A full log would
-// drop any other offset before it is stored, and the consumer would then hold nothing back.
-func (l *Log[T]) register(ctx context.Context, name string) error {
-	var needed bool
-	err := l.handle.View(func() {
+// drop any other offset before it is stored, and the consumer would then hold nothing back. It reports whether it has proposed.
+func (l *Log[T]) register(ctx context.Context, name string) (needed bool, err error) {
+	err = l.handle.View(func() {
 		stored, _ := l.machine.consumers.Get(consumer{name: name})
 		needed = stored.offset == Oldest && l.machine.mayKeep()
 	})
 	if err != nil || !needed {
-		return err
+		return false, err
 	}
-	return l.proposeConsumer(ctx, base.V3, eventlogpb.Command_COMMIT_OFFSET, name, Oldest)
+	return true, l.proposeConsumer(ctx, base.V3, eventlogpb.Command_COMMIT_OFFSET, name, Oldest)
 }
