@@ -462,7 +462,7 @@ func TestShutdownCutsALoadShort(t *testing.T) {
 			}
 			return nil
 		})
-		sub, err := n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: first.provide})
+		sub, err := n.Host.Subscribe(api.SubscriptionConfig{Structure: s, Provider: newJournal(t).provide})
 		if err != nil {
 			t.Fatal(err)
 		}
