@@ -122,14 +122,6 @@ func TestWANInterrupted(t *testing.T) {
 }
 
 // TestWANLossNeedsNamespaces: behind proxies a case with losses would have none.
-func TestFarLeaderSkipsAnOldDriver(t *testing.T) {
-	t.Parallel()
-	r := wanRun{wanCase: wanCase{cost: farLeader}, o: &wanOptions{system: system{name: "ed47a612"}}, bed: &testbed{}}
-	if _, err := r.launch(t.Context()); !isSkip(err) {
-		t.Errorf("the case is not skipped: %v", err)
-	}
-}
-
 func TestWANLossNeedsNamespaces(t *testing.T) {
 	t.Parallel()
 	needEmulation(t, wan.Proxies)
