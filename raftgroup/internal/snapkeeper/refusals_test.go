@@ -158,7 +158,7 @@ func TestCopyStaysIncompleteAfterALaterRefusal(t *testing.T) {
 
 func TestNothingOverridesARefusal(t *testing.T) {
 	for name, press := range map[string]func(*script){
-		"a long log":              func(s *script) { s.writeLog(2048 * mib) },
+		"a long log":              func(s *script) { s.writeLog(1024 * mib); s.writeLog(1024 * mib) },
 		"a key rotation":          func(s *script) { s.isRotating = true },
 		"a member's disk is full": func(s *script) { s.isShort = true },
 		"this disk is full":       func(s *script) { s.disk, s.isDiskFull = 0, true },
