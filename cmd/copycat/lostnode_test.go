@@ -32,6 +32,22 @@ func (c console) loseNode(node int) string {
 	return lost
 }
 
+// awaitDown waits until all running nodes see a node down. One that misses the
+// gossip about it waits for its own suspicion to end, which takes up to 24 s.
+func (c console) awaitDown(nodeID string) {
+	c.Helper()
+	isUp := func(n copycat.NodeStatus) bool { return n.NodeID == nodeID && n.Alive }
+	deadline := time.Now().Add(40 * time.Second)
+	for _, p := range c.Running() {
+		for slices.ContainsFunc(p.Node.Status().Nodes, isUp) {
+			if time.Now().After(deadline) {
+				c.Fatalf("node %d still sees node %s alive", p.Index, nodeID)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	}
+}
+
 func TestRemoveNodeSaysHowManyVotersRemain(t *testing.T) {
 	long.Only(t)
 	for _, test := range []struct {

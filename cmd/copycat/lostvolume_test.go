@@ -104,15 +104,16 @@ func TestAdviceAfterASecondNewDisk(t *testing.T) {
 	simulateNamed(t, []string{"ann", "bob", "cid"}, func(c console) {
 		c.keepLostNodes()
 		c.healthy()
-		second := c.nodeID(1)
+		first, second := c.nodeID(0), c.nodeID(1)
 		c.Wipe(0)
 		noError(c, c.Start(0))
 		c.expect(0, "", "wait", "-timeout", "1m")
-		time.Sleep(10 * time.Second) // in virtual time, until all nodes see the former one down
+		c.awaitDown(first)
 		expectLines(t, c.on(2).expect(0, "", "nodes"), `oslo .* ann .* offline`)
 		expectLines(t, c.on(2).expect(0, "", "status"), `health +healthy`)
 		c.Wipe(1)
 		noError(c, c.Start(1))
+		c.awaitDown(second)
 
 		for _, said := range []string{
 			c.on(1).expect(1, "", "wait", "-timeout", "20s"), c.on(2).expect(1, "", "wait", "-timeout", "4s"),
@@ -153,7 +154,10 @@ func TestReplaceDisksInTurn(t *testing.T) {
 			former := c.nodeID(node)
 			c.Wipe(node)
 			noError(c, c.Start(node))
-			time.Sleep([]time.Duration{time.Minute, 15 * time.Second}[min(node, 1)])
+			c.awaitDown(former)
+			if node == 0 {
+				time.Sleep(time.Minute) // the new node takes over first
+			}
 			c.on((node+1)%len(names)).expect(0, "removed node "+former, "remove-node", "-former", "-yes", "-node", name, "DIR")
 			c.on(node).expect(0, "", "wait", "-timeout", "1m")
 		}
@@ -170,6 +174,7 @@ func TestAdviceAfterANewDiskWithoutNames(t *testing.T) {
 		former := c.nodeID(1)
 		c.Wipe(1)
 		noError(c, c.Start(1))
+		c.awaitDown(former)
 		for _, said := range []string{
 			c.on(1).expect(1, "", "wait", "-timeout", "30s"), c.on(2).expect(1, "", "wait", "-timeout", "4s"), c.expect(0, "", "status"),
 		} {
