@@ -109,7 +109,8 @@ func (l *Log[T]) consume(c *base.Consumer, name string, handle func(context.Cont
 }
 
 // register stores Oldest for a consumer that has not started, if the log may keep events for it. A full log would
-// drop any other offset before it is stored, and the consumer would then hold nothing back. It reports whether it has proposed.
+// drop any other offset before it is stored, and the consumer would then hold nothing back.
+// It reports whether the copy has applied that change.
 func (l *Log[T]) register(ctx context.Context, name string) (needed bool, err error) {
 	err = l.handle.View(func() {
 		stored, _ := l.machine.consumers.Get(consumer{name: name})
@@ -118,5 +119,9 @@ func (l *Log[T]) register(ctx context.Context, name string) (needed bool, err er
 	if err != nil || !needed {
 		return false, err
 	}
-	return true, l.proposeConsumer(ctx, base.V3, eventlogpb.Command_COMMIT_OFFSET, name, Oldest)
+	err = l.proposeConsumer(ctx, base.V3, eventlogpb.Command_COMMIT_OFFSET, name, Oldest)
+	if errors.Is(err, copycat.ErrNoResult) { // it is committed, typically inside a snapshot
+		return false, nil
+	}
+	return true, err
 }

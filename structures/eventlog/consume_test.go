@@ -247,3 +247,32 @@ func TestConsumeOnAFullDisk(t *testing.T) {
 		rig.Equal(t, storedOffset(t, l), 2)
 	})
 }
+
+// The consumer's node leads, and is cut off after it has sent the registration. It learns of that commit from a snapshot.
+func TestNewConsumerStartsAfterACatchUpFromASnapshot(t *testing.T) {
+	t.Parallel()
+	const oneWay = 25 * time.Millisecond
+	configure := func(_ int, cfg *copycat.Config) { cfg.SnapshotEntries = 50 }
+	virtual.Run(t, virtual.Options{Nodes: 3, Configure: configure}, func(t *testing.T, c *virtual.Cluster) {
+		ctx := t.Context()
+		l, producer := rig.Must(Open[int](ctx, c.Node(0), "l"))(t), rig.Must(Open[int](ctx, c.Node(1), "l"))(t)
+		time.Sleep(3 * time.Second) // until the log has its three voters
+		rig.Must(producer.Append(ctx, 1))(t)
+		rig.Is(t, l.CommitOffset(ctx, "earlier", 1), nil) // begins the session, and raises the log's feature level
+		c.SetLatency(0, 1, oneWay)
+		c.SetLatency(0, 2, oneWay)
+
+		result := rig.Go(func() ([]int, error) { return consumeUntil(ctx, l, 2) })
+		time.Sleep(oneWay + oneWay/5)
+		heal := c.Isolate(0)
+		for range 3000 {
+			rig.Must(producer.Append(ctx, 2))(t)
+			time.Sleep(10 * time.Millisecond)
+		}
+		heal()
+
+		values, err := result()
+		rig.Is(t, err, errHandler)
+		rig.Equal(t, values, []int{1})
+	})
+}
