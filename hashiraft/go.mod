@@ -3,7 +3,7 @@ module github.com/copycat-replication/copycat/hashiraft
 go 1.26.0
 
 require (
-	github.com/copycat-replication/copycat v0.0.0-20270105110546-fa4a90d76de8
+	github.com/copycat-replication/copycat v0.0.0-20270105210822-319d45083c09
 	github.com/hashicorp/raft v1.7.3
 )
 
