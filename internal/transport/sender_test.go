@@ -45,7 +45,8 @@ func testFlushWritesItself(t *testing.T, key []byte) {
 			defer l.mu.Unlock()
 			return !l.pinged.IsZero() && !l.owed && !l.dirty
 		}
-		for !atRest() {
+		// A writer that has just been woken still looks at rest, so look twice.
+		for was, is := false, atRest(); !was || !is; was, is = is, atRest() {
 			time.Sleep(time.Millisecond)
 		}
 		before := a.Stats().MessagesSent
