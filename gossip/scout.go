@@ -13,6 +13,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/sys/oneport"
+	"github.com/copycat-replication/copycat/internal/sys/vnet"
 	"github.com/hashicorp/go-multierror"
 	"github.com/hashicorp/memberlist"
 )
@@ -109,6 +110,7 @@ func (d *scoutDelegate) exchange(c *memberlist.Config, dials *dialOnly, address 
 	}
 	defer func() { _ = m.Shutdown() }()
 	_, err = m.Join([]string{address})
+	vnet.AwaitExpiry(ctx)
 	switch {
 	case ctx.Err() != nil:
 		return fail(context.Cause(ctx))

@@ -74,6 +74,7 @@ func (p *Port) Dial(ctx context.Context, address string) (net.Conn, error) {
 	c, err := p.Dialer(ctx, "tcp", address)
 	switch {
 	case err != nil:
+		vnet.AwaitExpiry(ctx)
 		return nil, err
 	case c == nil:
 		return nil, errors.New("the program's Dial returned neither a connection nor an error")

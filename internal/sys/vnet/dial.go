@@ -13,9 +13,18 @@ import (
 // headStart is how long one address of a name is dialed before the next one is too. RFC 8305 recommends it.
 const headStart = 250 * time.Millisecond
 
+// AwaitExpiry waits for ctx to end if its deadline has passed. A socket with that deadline may time out a moment
+// earlier, and callers ask ctx whether a failure says anything about the peer.
+func AwaitExpiry(ctx context.Context) {
+	if deadline, isSet := ctx.Deadline(); isSet && time.Until(deadline) <= 0 {
+		<-ctx.Done()
+	}
+}
+
 // DialTCP connects to host:port with d, and races the addresses of a name. By itself a net.Dialer races only IPv4
 // against IPv6, and waits seconds for each silent address of one family.
 func DialTCP(ctx context.Context, d *net.Dialer, address string) (net.Conn, error) {
+	defer AwaitExpiry(ctx)
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" {
 		return d.DialContext(ctx, "tcp", address)

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/late"
 )
 
 // tracked is a connection to the address with an index.
@@ -98,5 +100,13 @@ func TestDialByName(t *testing.T) {
 	_ = c.Close()
 	if _, err := (OS{}).Dial(t.Context(), "no..name:"+port); !errors.As(err, new(*net.DNSError)) {
 		t.Errorf("a malformed name: %v", err)
+	}
+}
+
+func TestDialTimesOutWithItsContext(t *testing.T) {
+	t.Parallel()
+	ctx := late.Context(t, 0)
+	if _, err := (OS{}).Dial(ctx, "127.0.0.1:0"); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() == nil {
+		t.Errorf("the dial has ended with %v, and its context with %v", err, ctx.Err())
 	}
 }
