@@ -1,6 +1,7 @@
 package copycat
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -56,7 +57,7 @@ func (s *Subscription) Session(ctx context.Context) (*Session, error) {
 // never. If that session has ended, the error is ErrProposalExpired or ErrNeverCommitted. Zero means any session.
 // A node that proposes for another one uses it, so that the other can settle the change with CloseSession.
 func (s *Subscription) ProposeInSession(ctx context.Context, session SessionID, change []byte) (result any, err error) {
-	return s.sub.ProposeInSession(ctx, session, change)
+	return s.sub.ProposeInSession(ctx, session, bytes.Clone(change))
 }
 
 // CloseSession ends a session of any subscription to this structure, and returns when that is committed.

@@ -141,8 +141,8 @@ func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 }
 
 // Propose proposes a change and waits until it is committed, and applied by the state
-// machine here. It returns what Apply has returned for it, or nil. The bytes belong to CopyCat
-// from then on: do not change them. It must not be called from within a method of the state machine.
+// machine here. It returns what Apply has returned for it, or nil. Propose copies the change.
+// It must not be called from within a method of the state machine.
 //
 // An error is a *ProposalError. With ErrNeverCommitted, ErrProposalExpired, ErrNilProposal or
 // ErrProposalTooLarge the change is not committed and will not be. With ErrOutcomeUnknown it
@@ -160,7 +160,7 @@ func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 // and at once: pause before the next attempt after ErrReplicaStopped, unless that wraps
 // ErrStorageFailed, which takes a restart; make none after the rest.
 func (s *Subscription) Propose(ctx context.Context, change []byte) (result any, err error) {
-	return s.sub.ProposeAndWait(ctx, change)
+	return s.sub.ProposeAndWait(ctx, bytes.Clone(change))
 }
 
 // Send proposes a change and does not wait for its outcome: it is applied here and

@@ -82,7 +82,7 @@ func (t *Typed[S, C, R]) Propose(ctx context.Context, change C) (result R, err e
 	if err := t.machine.CheckComplete(); err != nil {
 		return result, &ProposalError{Structure: t.id, Proposal: data, Err: fmt.Errorf("%w: %w", ErrNeverCommitted, err)}
 	}
-	applied, err := t.Subscription.Propose(ctx, data)
+	applied, err := t.sub.ProposeAndWait(ctx, data)
 	r, _ := applied.(typedResult[R])
 	if errors.Is(r.err, ErrCopyIncomplete) {
 		return result, &ProposalError{Structure: t.id, Proposal: data, Err: fmt.Errorf("%w: %w", ErrNoResult, r.err)}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -223,7 +222,7 @@ func during(sub *copycat.Subscription, session *copycat.Session) (context.Contex
 // wait for disk space, because a full disk is a reason to resign.
 func resign(inSession context.Context, sub *copycat.Subscription, session *copycat.Session) (committed bool) {
 	for inSession.Err() == nil {
-		_, err := sub.ProposeInSession(copycat.UseDiskReserve(inSession), session.ID(), slices.Clone(resignation))
+		_, err := sub.ProposeInSession(copycat.UseDiskReserve(inSession), session.ID(), resignation)
 		if isCommitted(err) {
 			return true
 		}
