@@ -256,6 +256,8 @@ func TestNewConsumerStartsAfterACatchUpFromASnapshot(t *testing.T) {
 	virtual.Run(t, virtual.Options{Nodes: 3, Configure: configure}, func(t *testing.T, c *virtual.Cluster) {
 		ctx := t.Context()
 		l, producer := rig.Must(Open[int](ctx, c.Node(0), "l"))(t), rig.Must(Open[int](ctx, c.Node(1), "l"))(t)
+		// Whichever node leads next must have a copy, or the snapshot comes too late.
+		rig.Must(Open[int](ctx, c.Node(2), "l"))(t)
 		time.Sleep(3 * time.Second) // until the log has its three voters
 		rig.Must(producer.Append(ctx, 1))(t)
 		rig.Is(t, l.CommitOffset(ctx, "earlier", 1), nil) // begins the session, and raises the log's feature level
@@ -269,6 +271,9 @@ func TestNewConsumerStartsAfterACatchUpFromASnapshot(t *testing.T) {
 			rig.Must(producer.Append(ctx, 2))(t)
 			time.Sleep(10 * time.Millisecond)
 		}
+		// A cut only holds bytes back, and those would tell the node of the commit before the snapshot does.
+		c.Net.Reset(virtual.Host(0), virtual.Host(1))
+		c.Net.Reset(virtual.Host(0), virtual.Host(2))
 		heal()
 
 		values, err := result()
