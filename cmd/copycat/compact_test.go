@@ -38,6 +38,7 @@ func TestCompactCommand(t *testing.T) {
 
 		away := c.nodeID(2)
 		c.Crash(2)
+		c.awaitDown(away) // until then the change itself may go to that node, and have an unknown outcome
 		c.expect(1, away, "compact", "m", "-yes")
 		c.expectInBackup("second secret", false)
 		c.expectInBackup("kept value", true)
