@@ -124,7 +124,9 @@ func TestRemoteCommandOfAnotherUserNamesTheCause(t *testing.T) {
 	nobody, dir := asNobody(t)
 	noError(t, nobody("certs", "certs", "a=127.0.0.1").Run())
 	certs := filepath.Join(dir, "certs", "a")
-	address := start(t, &copycat.Config{CopyCatDataDir: t.TempDir(), Profile: copycat.Local, TLS: tlsOf(t, certs)}).Status().CopyCatAddress
+	cc := start(t, &copycat.Config{CopyCatDataDir: t.TempDir(), Profile: copycat.Local, TLS: tlsOf(t, certs)})
+	noError(t, cc.WaitHealthy(t.Context()))
+	address := cc.Status().CopyCatAddress
 	expect(t, 0, "healthy", "status", "-tls-dir", certs, address)
 	if out, err := nobody("status", "-tls-dir", certs, address).CombinedOutput(); err == nil || !strings.Contains(string(out), "its own user") {
 		t.Errorf("%v, want the cause in:\n%s", err, out)
