@@ -16,7 +16,7 @@ stress:
 lint:
 	.ci/lint
 
-govulncheck := golang.org/x/vuln/cmd/govulncheck@v1.10.0
+govulncheck := golang.org/x/vuln/cmd/govulncheck@v1.11.0
 
 vulncheck:
 	go run $(govulncheck) ./...

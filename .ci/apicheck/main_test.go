@@ -10,7 +10,7 @@ import (
 
 // released is a small module with a root, a generic structure, an engine and an internal package.
 var released = map[string]string{
-	"go.mod":       "module example.com/cat\ngo 1.26",
+	"go.mod":       "module example.com/cat\ngo 1.27",
 	"CHANGELOG.md": "",
 	"cat.go": `package cat
 		import "example.com/cat/raftgroup/api"

@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 60
     # The tests create namespaces and mounts.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     defaults:
       run:
@@ -62,6 +62,6 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: go run ./examples/distmap
       - run: go test ./...

@@ -27,7 +27,7 @@ jobs:
     timeout-minutes: 180
     # .ci/run installs Debian's packages as root, and its tests create namespaces, mounts and TUN devices.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     defaults:
       run:
@@ -55,7 +55,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true # the standard library is checked too
           cache: false
       - run: make vulncheck

@@ -182,7 +182,7 @@ func TestBuildFails(t *testing.T) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range map[string]string{"go.mod": "module x\n\ngo 1.26.0\n", "main.go": "package main\n\nimport _ \"x/absent\"\n\nfunc main() {}\n"} {
+	for name, text := range map[string]string{"go.mod": "module x\n\ngo 1.27.0\n", "main.go": "package main\n\nimport _ \"x/absent\"\n\nfunc main() {}\n"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -1,6 +1,6 @@
 module github.com/copycat-replication/copycat/bench/peers/hashicorp
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/copycat-replication/copycat v0.0.0
@@ -23,10 +23,10 @@ require (
 	github.com/hashicorp/golang-lru v1.0.2 // indirect
 	github.com/mattn/go-colorable v0.1.12 // indirect
 	github.com/mattn/go-isatty v0.0.14 // indirect
-	go.etcd.io/bbolt v1.5.0 // indirect
+	go.etcd.io/bbolt v1.5.1 // indirect
 	golang.org/x/exp v0.0.0-20220827204233-334a2380cb91 // indirect
-	golang.org/x/sync v0.23.0 // indirect
-	golang.org/x/sys v0.49.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
 )
 
 replace github.com/copycat-replication/copycat => ../../..

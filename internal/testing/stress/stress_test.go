@@ -24,7 +24,7 @@ func enterRepository(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("TMPDIR", t.TempDir())
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
-	write(t, "go.mod", "module example.com/a\ngo 1.26\n")
+	write(t, "go.mod", "module example.com/a\ngo 1.27\n")
 	write(t, "a_test.go", header+"func TestKept(t *testing.T) {}\nfunc TestEdited(t *testing.T) {}\n")
 	write(t, "b_test.go", header+"func TestMoved(t *testing.T) {}\nfunc TestDeleted(t *testing.T) {}\n")
 	for _, command := range []string{"init", "add .", "-c user.name=test -c user.email=test@example.com commit -m first"} {

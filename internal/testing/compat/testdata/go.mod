@@ -2,4 +2,4 @@
 // Nothing is built here: generate copies the writers into a release's tree.
 module github.com/copycat-replication/copycat/internal/testing/compat/testdata
 
-go 1.26.0
+go 1.27.0
