@@ -140,7 +140,7 @@ func (m *typedCopy[S, C, R]) decodeState(encoded []byte) (state S, initial bool,
 	}
 	if bytes.HasSuffix(encoded, []byte(initialMark)) {
 		own := m.spec.Initial()
-		if same, err := initialJSON(own); err == nil && bytes.Equal(same, encoded) {
+		if same, err := initialJSON(own); err == nil && roundtrip.SameJSON(same, encoded) {
 			return own, true, nil
 		}
 	}

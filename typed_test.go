@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/big"
 	"reflect"
+	"strings"
 	"testing"
 )
 
@@ -152,6 +153,15 @@ func checkCodec[T any](t *testing.T, value T, want string) {
 	clear(data)
 	if again, _ := DefaultCodec[T]().Encode(value); err != nil || !reflect.DeepEqual(back, value) || string(again) != want {
 		t.Fatalf("%v came back as %v, %v", value, back, err)
+	}
+}
+
+// Programs built with Go 1.26 have stored an escape sequence where they replaced a byte.
+func TestTypedBaseWithAnEscapedReplacementIsTheInitialState(t *testing.T) {
+	m := newTypedCopy(TypedMachine[[]string, int, int]{Initial: func() []string { return []string{"\xff", "\ufffd"} }})
+	err := m.Restore(strings.NewReader(typedHeader + `["\ufffd","` + "\ufffd" + `"]` + initialMark))
+	if err != nil || m.state[0] != "\xff" {
+		t.Errorf("the state is %+q, %v", m.state, err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package roundtrip
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 )
@@ -11,6 +12,20 @@ func TestOnlyAnUnsetUnknownFieldNamesItsTag(t *testing.T) {
 		l.NoteChange(1, []byte(change), ShapeOf[struct{ Amount int }](), nil)
 		if err := l.Dropped(); err == nil || strings.Contains(err.Error(), "omitzero") != tagHelps {
 			t.Errorf("after %s, the copy has dropped: %v", change, err)
+		}
+	}
+}
+
+func TestSkippedChangeNamesNoKey(t *testing.T) {
+	for change, want := range map[string]string{
+		`{"List":[{"L":"x"}]}`:                    `field "List.L" has`,
+		`{"Next":{"ByName":{"secret":{"L":""}}}}`: `field "Next.ByName" has`,
+		`"secret"`: "cannot decode it",
+	} {
+		var l Losses
+		l.NoteChange(1, []byte(change), ShapeOf[tree](), json.Unmarshal([]byte(change), new(tree)))
+		if err := l.Dropped(); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("after %s, the copy has dropped: %v; want %s", change, err, want)
 		}
 	}
 }

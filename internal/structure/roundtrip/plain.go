@@ -1,7 +1,6 @@
 package roundtrip
 
 import (
-	"bytes"
 	"encoding/json"
 	"reflect"
 	"strings"
@@ -11,8 +10,7 @@ import (
 // survives reports, without decoding it, that the JSON of a value of type t passes verify under sameData.
 // False means only that verify must decide.
 func survives(t reflect.Type, data []byte) bool {
-	mayHaveReplaced := bytes.Contains(data, []byte(`\ufffd`)) || bytes.Contains(data, []byte("\ufffd"))
-	return !mayHaveReplaced && isPlain(t)
+	return !mayHaveReplaced(data) && isPlain(t)
 }
 
 var plainTypes sync.Map // from reflect.Type to bool

@@ -37,6 +37,7 @@ var samples = [][]reflect.Value{
 	valuesOf[odd](0, 1, 2),
 	valuesOf[lossy](0, 1),
 	valuesOf[folded]("", "a"),
+	valuesOf[appended](0, 1),
 	valuesOf[json.Number]("", "1e3"),
 	valuesOf[any](nil, int64(1<<53+1), "a"),
 	valuesOf(secret{}, secret{1}),
@@ -78,7 +79,7 @@ func (g generator) newType(depth int) reflect.Type {
 	case 3:
 		return reflect.MapOf(key, element)
 	}
-	tags := []string{"", "", "", "a", "A", "F0", "f1", "-", "-,", "<", `\`, ",omitempty", "a,omitempty", ",omitzero", ",string"}
+	tags := []string{"", "", "", "a", "A", "F0", "f1", "-", "-,", "<", `\`, ",omitempty", "a,omitempty", ",omitzero", ",string", "€", `a"`, ",embed", "a,case:strict"}
 	var fields []reflect.StructField
 	for i := range g.IntN(4) {
 		tag := reflect.StructTag("json:" + strconv.Quote(tags[g.IntN(len(tags))]))

@@ -1,7 +1,7 @@
 // Package roundtrip encodes values as JSON, and refuses those that decoding would not bring back.
 //
 // It decodes what it has encoded and compares the two. Fields tagged `json:"-"` are not compared. Neither
-// are types with an UnmarshalJSON or UnmarshalText method, which define their own equivalence, except as the keys of a state.
+// are types with a method that decodes JSON or text, which define their own equivalence, except as the keys of a state.
 // [Marshal] spares that work for a plain type, whose values JSON can alter only by replacing invalid UTF-8.
 //
 // It also handles JSON that another version of a type has written: see [Shape.Unknown] and [StateCodec].
@@ -10,8 +10,11 @@ package roundtrip
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
+	"io"
 	"reflect"
 	"strconv"
 	"strings"
@@ -65,14 +68,24 @@ func verify[T any](value *T, data []byte, r rule, unmarshal func([]byte, any) er
 	if d != nil {
 		return nil, fmt.Errorf("(%v)%s: %w", reflect.TypeFor[T](), d.path, d.err)
 	}
-	// This covers what compare does not enter: the encoder escapes U+FFFD only where it replaces a byte.
-	if replaced := bytes.Count(data, []byte(`\ufffd`)); replaced > 0 {
-		if again, err := json.Marshal(&back); err != nil || bytes.Count(again, []byte(`\ufffd`)) < replaced {
-			return nil, fmt.Errorf("%v: %w", reflect.TypeFor[T](), errUTF8)
-		}
+	if mayHaveReplaced(data) && jsonv2.MarshalWrite(io.Discard, value, validUTF8) != nil { // in a type that compare does not enter
+		return nil, fmt.Errorf("%v: %w", reflect.TypeFor[T](), errUTF8)
 	}
 	return data, nil
 }
+
+// mayHaveReplaced reports whether JSON has the character that the encoder writes for invalid UTF-8.
+func mayHaveReplaced(data []byte) bool { return bytes.Contains(data, []byte("\ufffd")) }
+
+// SameJSON compares two encodings, of which one may be stored. Go 1.26 has escaped the character for invalid UTF-8.
+func SameJSON(a, b []byte) bool {
+	escaped, literal := []byte(`\ufffd`), []byte("\ufffd")
+	return bytes.Equal(bytes.ReplaceAll(a, escaped, literal), bytes.ReplaceAll(b, escaped, literal))
+}
+
+// validUTF8 makes the encoder fail where encoding/json replaces a byte. It skips the results of MarshalJSON, whose bytes are kept.
+var validUTF8 = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false),
+	jsonv2.WithMarshalers(jsonv2.MarshalFunc(func(json.Marshaler) ([]byte, error) { return []byte(`""`), nil })))
 
 // difference is an altered part of a value.
 type difference struct {

@@ -3,11 +3,12 @@ package roundtrip
 import (
 	"bytes"
 	"cmp"
+	"encoding/json/jsontext"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
-	"unicode"
 )
 
 // Shape holds the names that a type knows in JSON. It is nil for a type that has no struct to look into:
@@ -19,9 +20,11 @@ type Shape struct {
 }
 
 type field struct {
-	name   string
+	name   string // empty for an embedded map or raw value, which takes the members that no other field takes
 	tagged bool
+	strict bool // the name's case must match
 	index  []int
+	value  reflect.Type // of a member
 	shape  *Shape
 }
 
@@ -55,7 +58,7 @@ func shapeOf(t reflect.Type, seen map[reflect.Type]*Shape) *Shape {
 	case reflect.Struct:
 		seen[t], shape.fields = shape, visible(fieldsOf(t, nil))
 		for i, f := range shape.fields {
-			shape.fields[i].shape = shapeOf(t.FieldByIndex(f.index).Type, seen)
+			shape.fields[i].shape = shapeOf(f.value, seen)
 		}
 	}
 	return seen[t]
@@ -67,34 +70,44 @@ func fieldsOf(t reflect.Type, outer []reflect.Type) (fields []field) {
 		return nil
 	}
 	for f := range t.Fields() {
-		target, name := f.Type, taggedName(f)
+		target := f.Type
 		if target.Kind() == reflect.Pointer {
 			target = target.Elem()
 		}
-		switch embedsStruct := f.Anonymous && target.Kind() == reflect.Struct; {
-		case f.Tag.Get("json") == "-":
-		case embedsStruct && name == "":
+		name, options := parseTag(f)
+		embedsStruct := f.Anonymous && target.Kind() == reflect.Struct
+		isEmbedded := name == "" && (embedsStruct || slices.Contains(options, "embed"))
+		switch {
+		case f.Tag.Get("json") == "-" || !embedsStruct && !f.IsExported():
+		case isEmbedded && target.Kind() == reflect.Struct:
 			for _, inner := range fieldsOf(target, append(outer, t)) {
 				inner.index = slices.Concat(f.Index, inner.index)
 				fields = append(fields, inner)
 			}
-		case embedsStruct || f.IsExported():
-			fields = append(fields, field{name: cmp.Or(name, f.Name), tagged: name != "", index: f.Index})
+		case isEmbedded && takesAnyMember(target):
+			fields = append(fields, field{index: f.Index, value: target.Elem()})
+		default:
+			strict := slices.Contains(options, "case:strict")
+			fields = append(fields, field{name: cmp.Or(name, f.Name), tagged: name != "", strict: strict, index: f.Index, value: f.Type})
 		}
 	}
 	return fields
 }
 
-// taggedName returns the name in a field's tag, or "" if encoding/json does not use it.
-func taggedName(f reflect.StructField) string {
-	name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-	for _, r := range name {
-		isPlain := r >= ' ' && r <= '~' && !strings.ContainsRune("\"'`\\", r)
-		if !isPlain && !unicode.In(r, unicode.Letter, unicode.Digit) {
-			return ""
-		}
+func takesAnyMember(t reflect.Type) bool {
+	isObject := t.Kind() == reflect.Map && t.Key().Kind() == reflect.String
+	return isObject && !marshals(t.Key()) && !unmarshals(t.Key()) || t == reflect.TypeFor[jsontext.Value]()
+}
+
+var identifier = regexp.MustCompile(`^[\pL_][\pL\pN_]*`)
+
+// parseTag reads a field's tag. Of a name with a quote or backslash, encoding/json uses only a leading identifier.
+func parseTag(f reflect.StructField) (name string, options []string) {
+	parts := strings.Split(f.Tag.Get("json"), ",")
+	if name = parts[0]; strings.ContainsAny(name, "\"'`\\") {
+		name = identifier.FindString(name)
 	}
-	return name
+	return name, parts[1:]
 }
 
 // visible drops the fields that another field of the same name hides, by the rules of encoding/json.
@@ -119,5 +132,28 @@ func (s *Shape) find(name []byte, from int) int {
 	if from > 0 {
 		return s.find(name, 0)
 	}
-	return slices.IndexFunc(s.fields, func(f field) bool { return bytes.EqualFold([]byte(f.name), name) })
+	if i := slices.IndexFunc(s.fields, func(f field) bool { return !f.strict && bytes.EqualFold([]byte(f.name), name) }); i >= 0 {
+		return i
+	}
+	return slices.IndexFunc(s.fields, func(f field) bool { return f.name == "" })
+}
+
+// withoutKeys returns the fields in the path of a decoder's error, up to the first key of a map, which is data.
+func (s *Shape) withoutKeys(path string) string {
+	var names []string
+	for step := range strings.SplitSeq(path, ".") {
+		if s == nil {
+			break
+		}
+		if s.kind == reflect.Slice || s.kind == reflect.Array {
+			s = s.element
+			continue
+		}
+		i := s.find([]byte(step), 0)
+		if i < 0 || s.fields[i].name == "" {
+			break
+		}
+		names, s = append(names, s.fields[i].name), s.fields[i].shape
+	}
+	return strings.Join(names, ".")
 }

@@ -3,6 +3,7 @@ package roundtrip
 import (
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"reflect"
 	"slices"
 	"strings"
@@ -47,16 +48,24 @@ func isProtobufInternal(message reflect.Type, f reflect.StructField) bool {
 	return isGenerated && isBookkeeping
 }
 
+// The interfaces whose methods encoding/json calls.
+var (
+	unmarshalers = []reflect.Type{
+		reflect.TypeFor[json.Unmarshaler](), reflect.TypeFor[jsonv2.UnmarshalerFrom](), reflect.TypeFor[encoding.TextUnmarshaler](),
+	}
+	marshalers = []reflect.Type{
+		reflect.TypeFor[json.Marshaler](), reflect.TypeFor[jsonv2.MarshalerTo](),
+		reflect.TypeFor[encoding.TextMarshaler](), reflect.TypeFor[encoding.TextAppender](),
+	}
+)
+
 func unmarshals(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	return p.Implements(reflect.TypeFor[json.Unmarshaler]()) || p.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+	return slices.ContainsFunc(unmarshalers, reflect.PointerTo(t).Implements)
 }
 
 func marshals(t reflect.Type) bool { return isMarshaler(reflect.PointerTo(t)) }
 
-func isMarshaler(t reflect.Type) bool {
-	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-}
+func isMarshaler(t reflect.Type) bool { return slices.ContainsFunc(marshalers, t.Implements) }
 
 // encodesItself reports whether the encoder calls a method of v.
 func encodesItself(v reflect.Value) bool {

@@ -1,6 +1,9 @@
 package roundtrip
 
-import "reflect"
+import (
+	"cmp"
+	"reflect"
+)
 
 // Filter selects the unknown members that count.
 type Filter int
@@ -48,7 +51,7 @@ func (s *Shape) unknownMember(in *scanner, filter Filter) (path string, found bo
 				return string(name), true
 			}
 		} else if path, found = s.fields[i].shape.unknownIn(in, filter); found {
-			return s.fields[i].name + "." + path, true
+			return cmp.Or(s.fields[i].name, "*") + "." + path, true
 		}
 	}
 	return "", false
