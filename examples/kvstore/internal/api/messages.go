@@ -3,6 +3,8 @@ package api
 
 import (
 	"encoding/json"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/copycat-replication/copycat/structures/sharded"
@@ -44,6 +46,11 @@ type Page struct {
 type Event struct {
 	Type string `json:"type"`
 	Entry
+}
+
+// String returns the event's type, key and value, if it has one.
+func (e Event) String() string {
+	return strings.TrimSpace(fmt.Sprintf("%s %q %s", e.Type, e.Key, []byte(e.Value)))
 }
 
 // Status describes the store. A server appears by its -name, or else by its node ID.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -216,14 +215,14 @@ func TestClientFailsOver(t *testing.T) {
 	}
 	var seen []string
 	err := watcher.Watch(ctx, "k", func() { put("[\r\n1]", 0) }, func(e api.Event) {
-		if seen = append(seen, fmt.Sprintf("%s %q %s", e.Type, e.Key, e.Value)); len(seen) == 1 {
+		if seen = append(seen, e.String()); len(seen) == 1 {
 			webs[0].CloseClientConnections()
 			put("2", time.Millisecond)
 		} else if e.Type == "expire" {
 			cancel()
 		}
 	})
-	if want := []string{`put "k\r\n" [1]`, `put "k\r\n" 2`, `expire "k\r\n" `}; !slices.Equal(seen, want) {
+	if want := []string{`put "k\r\n" [1]`, `put "k\r\n" 2`, `expire "k\r\n"`}; !slices.Equal(seen, want) {
 		t.Errorf("saw %q, then %v", seen, err)
 	}
 }

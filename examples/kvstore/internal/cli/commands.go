@@ -163,7 +163,7 @@ func watch(ctx context.Context, flags *flag.FlagSet, args []string) error {
 	return store.Watch(ctx, args[0], started, sayEvent)
 }
 
-func sayEvent(e api.Event) { say(strings.TrimSpace(fmt.Sprintf("%s %q %s", e.Type, e.Key, e.Value))) }
+func sayEvent(e api.Event) { say(e.String()) }
 
 func status(ctx context.Context, flags *flag.FlagSet, args []string) error {
 	store, _, err := connect(ctx, flags, args, "NAME")
