@@ -11,7 +11,7 @@ import (
 	"text/template"
 	"time"
 
-	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v3"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"go.yaml.in/yaml/v4"
+	"go.yaml.in/yaml/v3" // v4 refuses some files that releases have accepted
 
 	"github.com/copycat-replication/copycat/internal/text/suggest"
 	"github.com/copycat-replication/copycat/internal/text/usertext"
