@@ -61,7 +61,7 @@ func (g goroutine) computes() bool {
 // without a dot proves nothing, because a user's module may be called "ticks".
 var standardRoots = strings.Fields(`archive bufio bytes cmp compress container context crypto database debug embed encoding
 	errors expvar flag fmt go hash html image index internal io iter log maps math mime net os panic path plugin reflect regexp
-	runtime slices sort strconv strings structs sync syscall testing text time unicode unique vendor weak`)
+	runtime slices sort strconv strings structs sync syscall testing text time unicode unique uuid vendor weak`)
 
 // isStandard reports whether a function, as a stack names it, belongs to the standard library.
 func isStandard(function string) bool {
