@@ -1,10 +1,6 @@
 package copycat
 
-import (
-	"encoding/json"
-
-	"github.com/copycat-replication/copycat/internal/structure/roundtrip"
-)
+import "github.com/copycat-replication/copycat/internal/structure/roundtrip"
 
 // Codec converts values to bytes and back. Its methods must be safe for concurrent use, and their
 // results must share no memory with their arguments.
@@ -41,7 +37,7 @@ func (JSONCodec[T]) Encode(value T) ([]byte, error) {
 // Decode implements Codec.
 func (JSONCodec[T]) Decode(data []byte) (T, error) {
 	var value, zero T
-	if err := json.Unmarshal(data, &value); err != nil {
+	if err := roundtrip.Unmarshal(data, &value); err != nil {
 		return zero, err
 	}
 	return value, nil

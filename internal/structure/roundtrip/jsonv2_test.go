@@ -44,7 +44,32 @@ func TestEveryEncodingMethodCounts(t *testing.T) {
 	}
 }
 
+// tags encodes itself through encoding/json, which replaces bytes before the codec sees them.
+type tags struct {
+	set   map[string]bool
+	owner *tags // a cycle, also in the decoded copy
+}
+
+func (s tags) MarshalJSON() ([]byte, error) { return json.Marshal(s.set) }
+
+func (s *tags) UnmarshalJSON(data []byte) error {
+	s.owner = s
+	return json.Unmarshal(data, &s.set)
+}
+
+func newTags(name string) *tags {
+	s := &tags{set: map[string]bool{name: true}}
+	s.owner = s
+	return s
+}
+
 func TestOnlyReplacedBytesAreRefused(t *testing.T) {
+	check(t, stamp{zone: "caf\xe9"}, altered, "invalid UTF-8")
+	check(t, map[int]stamps{1: {zones: []string{"", "\xe9"}}}, altered, "invalid UTF-8")
+	check(t, newTags("\xe9"), altered, "invalid UTF-8")
+	check(t, box[any]{newTags("\xe9")}, altered, "")
+	check(t, []*tags{newTags("\ufffd"), nil}, kept, "")
+	check(t, box[any]{[]any{(*tags)(nil), stamp{zone: "\ufffd"}}}, converted, ".V")
 	check(t, box[defaulted]{defaulted{"\xff"}}, altered, "invalid UTF-8")
 	check(t, box[any]{text{"\xff"}}, altered, "")
 	check(t, box[text]{text{"\ufffd"}}, kept, "")
@@ -65,6 +90,21 @@ func TestTagsAreReadAsTheDecoderReadsThem(t *testing.T) {
 				if _, found := shape.Unknown(data, NotNull); found != isDropped {
 					t.Errorf("%v, %s: unknown is %t, but the decoder says %v", outer, data, found, err)
 				}
+			}
+		}
+	}
+}
+
+func TestDecodingErrorNamesNoKey(t *testing.T) {
+	for data, want := range map[string]string{
+		`{"List":[{"L":"x"}]}`:                                "tree.List.L of",
+		`{"Next":{"ByName":{"secret@example.com":{"L":""}}}}`: "tree.Next.ByName.L of",
+		`{"ByName":{"secret":1}}`:                             "tree.ByName of",
+	} {
+		_, ofState := new(StateCodec[tree]).Decode([]byte(data))
+		for _, err := range []error{ofState, Unmarshal([]byte(data), new(tree))} {
+			if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+				t.Errorf("%s: %v; want %q", data, err, want)
 			}
 		}
 	}

@@ -35,14 +35,11 @@ func (l *Losses) noteWrong(cause error) {
 
 // NoteChange follows the decoding of a change. It omits the codec's error, which may quote a value.
 func (l *Losses) NoteChange(number uint64, data []byte, shape *Shape, decodeErr error) {
-	var mismatched string
-	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](decodeErr); ok {
-		mismatched = shape.withoutKeys(mismatch.Field)
-	}
+	mismatch, isMismatch := errors.AsType[*json.UnmarshalTypeError](decodeErr)
 	switch {
 	case l.wrong.Load() != nil:
-	case mismatched != "":
-		l.noteWrong(fmt.Errorf("change %d was skipped, because its field %.200q has another type in this program", number, mismatched))
+	case isMismatch && shape != nil && mismatch.Field != "": // the path of another codec may have keys
+		l.noteWrong(fmt.Errorf("change %d was skipped, because its field %.200q has another type in this program", number, mismatch.Field))
 	case decodeErr != nil:
 		l.noteWrong(fmt.Errorf("change %d was skipped, because this program cannot decode it", number))
 	default:

@@ -10,11 +10,8 @@ package roundtrip
 import (
 	"bytes"
 	"encoding/json"
-	"encoding/json/jsontext"
-	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
-	"io"
 	"reflect"
 	"strconv"
 	"strings"
@@ -51,11 +48,20 @@ func Marshal[T any](value T) ([]byte, error) {
 	if survives(reflect.TypeFor[T](), data) {
 		return data, nil
 	}
-	return verify(&value, data, sameData, json.Unmarshal)
+	return verify(&value, data, sameData, Unmarshal[T])
+}
+
+// Unmarshal is json.Unmarshal, except that the path in its error has no keys of maps, which are data.
+func Unmarshal[T any](data []byte, value *T) error {
+	err := json.Unmarshal(data, value)
+	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		mismatch.Field = ShapeOf[T]().withoutKeys(mismatch.Field)
+	}
+	return err
 }
 
 // verify returns data if it decodes to value.
-func verify[T any](value *T, data []byte, r rule, unmarshal func([]byte, any) error) ([]byte, error) {
+func verify[T any](value *T, data []byte, r rule, unmarshal func([]byte, *T) error) ([]byte, error) {
 	var back T
 	if err := unmarshal(data, &back); err != nil {
 		return nil, fmt.Errorf("%v cannot be decoded again: %w", reflect.TypeFor[T](), err)
@@ -68,24 +74,11 @@ func verify[T any](value *T, data []byte, r rule, unmarshal func([]byte, any) er
 	if d != nil {
 		return nil, fmt.Errorf("(%v)%s: %w", reflect.TypeFor[T](), d.path, d.err)
 	}
-	if mayHaveReplaced(data) && jsonv2.MarshalWrite(io.Discard, value, validUTF8) != nil { // in a type that compare does not enter
+	if replacesBytes(value, data) { // in a type that compare does not enter
 		return nil, fmt.Errorf("%v: %w", reflect.TypeFor[T](), errUTF8)
 	}
 	return data, nil
 }
-
-// mayHaveReplaced reports whether JSON has the character that the encoder writes for invalid UTF-8.
-func mayHaveReplaced(data []byte) bool { return bytes.Contains(data, []byte("\ufffd")) }
-
-// SameJSON compares two encodings, of which one may be stored. Go 1.26 has escaped the character for invalid UTF-8.
-func SameJSON(a, b []byte) bool {
-	escaped, literal := []byte(`\ufffd`), []byte("\ufffd")
-	return bytes.Equal(bytes.ReplaceAll(a, escaped, literal), bytes.ReplaceAll(b, escaped, literal))
-}
-
-// validUTF8 makes the encoder fail where encoding/json replaces a byte. It skips the results of MarshalJSON, whose bytes are kept.
-var validUTF8 = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false),
-	jsonv2.WithMarshalers(jsonv2.MarshalFunc(func(json.Marshaler) ([]byte, error) { return []byte(`""`), nil })))
 
 // difference is an altered part of a value.
 type difference struct {

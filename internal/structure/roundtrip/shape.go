@@ -28,6 +28,9 @@ type field struct {
 	shape  *Shape
 }
 
+// label is the field's name in a message.
+func (f field) label() string { return cmp.Or(f.name, "*") }
+
 var shapes sync.Map // from reflect.Type to *Shape
 
 // ShapeOf returns the shape of T.
@@ -138,22 +141,18 @@ func (s *Shape) find(name []byte, from int) int {
 	return slices.IndexFunc(s.fields, func(f field) bool { return f.name == "" })
 }
 
-// withoutKeys returns the fields in the path of a decoder's error, up to the first key of a map, which is data.
+// withoutKeys returns the fields in the path of a decoder's error. A key with dots is several steps of that path.
 func (s *Shape) withoutKeys(path string) string {
 	var names []string
 	for step := range strings.SplitSeq(path, ".") {
 		if s == nil {
 			break
 		}
-		if s.kind == reflect.Slice || s.kind == reflect.Array {
+		if s.kind != reflect.Struct {
 			s = s.element
-			continue
+		} else if i := s.find([]byte(step), 0); i >= 0 {
+			names, s = append(names, s.fields[i].label()), s.fields[i].shape
 		}
-		i := s.find([]byte(step), 0)
-		if i < 0 || s.fields[i].name == "" {
-			break
-		}
-		names, s = append(names, s.fields[i].name), s.fields[i].shape
 	}
 	return strings.Join(names, ".")
 }

@@ -102,8 +102,8 @@ func (c *StateCodec[S]) Decode(data []byte) (state S, err error) {
 	return state, err
 }
 
-func (c *StateCodec[S]) unmarshal(data []byte, state any) error {
-	if err := json.Unmarshal(data, state); err != nil {
+func (c *StateCodec[S]) unmarshal(data []byte, state *S) error {
+	if err := Unmarshal(data, state); err != nil {
 		return err
 	}
 	for _, m := range c.maps {

@@ -1,9 +1,6 @@
 package roundtrip
 
-import (
-	"cmp"
-	"reflect"
-)
+import "reflect"
 
 // Filter selects the unknown members that count.
 type Filter int
@@ -51,7 +48,7 @@ func (s *Shape) unknownMember(in *scanner, filter Filter) (path string, found bo
 				return string(name), true
 			}
 		} else if path, found = s.fields[i].shape.unknownIn(in, filter); found {
-			return cmp.Or(s.fields[i].name, "*") + "." + path, true
+			return s.fields[i].label() + "." + path, true
 		}
 	}
 	return "", false
