@@ -4,9 +4,12 @@ import (
 	"encoding/json"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
+	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -47,7 +50,7 @@ func TestEveryEncodingMethodCounts(t *testing.T) {
 // tags encodes itself through encoding/json, which replaces bytes before the codec sees them.
 type tags struct {
 	set   map[string]bool
-	owner *tags // a cycle, also in the decoded copy
+	owner *tags
 }
 
 func (s tags) MarshalJSON() ([]byte, error) { return json.Marshal(s.set) }
@@ -92,6 +95,60 @@ func TestTagsAreReadAsTheDecoderReadsThem(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// window encodes only a part of its data, in another order.
+type window struct {
+	Items []string
+	Skip  int
+	seen  map[string]bool
+	Next  *window
+}
+
+func (w window) MarshalJSON() ([]byte, error) {
+	return json.Marshal(slices.Sorted(slices.Values(w.Items[w.Skip:])))
+}
+func (w *window) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, &w.Items) }
+
+// pairKey is the usual way to make a struct the key of a map.
+type pairKey struct{ A, B string }
+
+func (k pairKey) MarshalText() ([]byte, error) { return json.Marshal(struct{ A, B string }(k)) }
+func (k *pairKey) UnmarshalText(data []byte) error {
+	return json.Unmarshal(data, (*struct{ A, B string })(k))
+}
+
+func TestOnlyEncodedTextCounts(t *testing.T) {
+	check(t, window{Items: []string{"z\xe9", "a"}}, altered, "invalid UTF-8")
+	check(t, map[pairKey]int{{"a", "\xe9"}: 1}, altered, "")
+	check(t, map[pairKey]int{{"a", "\ufffd"}: 1}, kept, "")
+	check(t, window{Items: []string{"\xff", "caf\ufffd"}, Skip: 1, seen: map[string]bool{"\xfe\xfe": true}}, kept, "")
+	check(t, box[any]{struct{ *window }{&window{Items: []string{"\ufffd"}}}}, converted, ".V")
+
+	cycle := &window{Items: []string{"\ufffd"}}
+	cycle.Next = cycle
+	check(t, cycle, kept, "")
+}
+
+// locked has a cache that other goroutines may write.
+type locked struct {
+	mu    sync.Mutex
+	cache map[string]bool
+	Name  string
+}
+
+func TestSearchEntersNothingThatMayBeInUse(t *testing.T) {
+	value := struct {
+		Locked  *locked
+		Ignored []string `json:"-"`
+		foreign *string
+		own     []fmt.Stringer
+	}{&locked{cache: map[string]bool{"cache": true}, Name: "name"}, []string{"ignored"}, new("foreign"), []fmt.Stringer{json.Number("own")}}
+	value.Locked.mu.Lock()
+	defer value.Locked.mu.Unlock()
+	if got := slices.Sorted(stringsIn(reflect.ValueOf(value))); !slices.Equal(got, []string{"name", "own"}) {
+		t.Errorf("found %q", got)
 	}
 }
 

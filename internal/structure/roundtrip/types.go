@@ -13,6 +13,7 @@ import (
 // typeInfo is what compare needs to know about a type.
 type typeInfo struct {
 	trusted bool                  // not compared
+	hasLock bool                  // of a struct
 	fields  []reflect.StructField // of a struct, without those that hold no data
 }
 
@@ -25,6 +26,7 @@ func describe(t reflect.Type) *typeInfo {
 	info := &typeInfo{trusted: unmarshals(t) || t == reflect.TypeFor[json.Number]()}
 	if t.Kind() == reflect.Struct && !isSync(t) {
 		for f := range t.Fields() {
+			info.hasLock = info.hasLock || isSync(f.Type) || f.Type.Kind() == reflect.Pointer && isSync(f.Type.Elem())
 			if f.Tag.Get("json") == "-" || isSync(f.Type) || isProtobufInternal(t, f) {
 				continue
 			}

@@ -2,11 +2,16 @@ package roundtrip
 
 import (
 	"bytes"
+	"cmp"
+	"encoding"
 	"encoding/json"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
+	"errors"
 	"io"
+	"iter"
 	"reflect"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -21,92 +26,92 @@ func SameJSON(a, b []byte) bool {
 	return bytes.Equal(unescape(a), unescape(b))
 }
 
-// refuseReplacing makes the encoder fail where encoding/json replaces a byte.
-var refuseReplacing = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false),
-	jsonv2.WithMarshalers(jsonv2.MarshalFunc(checkMarshaler)))
-
 // replacesBytes reports whether the JSON of a value has replaced a byte, also within a type that encodes itself.
 func replacesBytes[T any](value *T, data []byte) bool {
 	return mayHaveReplaced(data) && jsonv2.MarshalWrite(io.Discard, value, refuseReplacing) != nil
 }
 
-// checkMarshaler takes the place of MarshalJSON. The encoder keeps that method's bytes, even invalid ones, but the
-// method may itself have called json.Marshal.
-func checkMarshaler(pointer json.Marshaler) ([]byte, error) {
-	if data, err := pointer.MarshalJSON(); err == nil && mayHaveReplaced(data) {
-		value := reflect.ValueOf(pointer)
-		back := reflect.New(value.Type().Elem())
-		if json.Unmarshal(data, back.Interface()) == nil && (textSearch{}).lost(value, back) {
-			return nil, errUTF8
+// refuseReplacing makes the encoder fail where encoding/json replaces a byte. A type's own method may have called json.Marshal too.
+var refuseReplacing = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false), jsonv2.WithMarshalers(jsonv2.JoinMarshalers(
+	jsonv2.MarshalFunc(func(m json.Marshaler) ([]byte, error) {
+		// The encoder keeps this method's bytes, even invalid ones, so it gets a stand-in that is also valid as a map's key.
+		return []byte(`""`), checkMethod(reflect.ValueOf(m), m.MarshalJSON)
+	}),
+	jsonv2.MarshalToFunc(func(_ *jsontext.Encoder, m encoding.TextMarshaler) error {
+		return cmp.Or(checkMethod(reflect.ValueOf(m), m.MarshalText), errors.ErrUnsupported) // the encoder then goes on as usual
+	}),
+)))
+
+// checkMethod refuses a value that has an invalid string, if the JSON from its method has that string with the replacement.
+func checkMethod(value reflect.Value, marshal func() ([]byte, error)) error {
+	data, err := marshal()
+	if err != nil || !mayHaveReplaced(data) {
+		return nil
+	}
+	written := make(map[string]bool)
+	tokens := jsontext.NewDecoder(bytes.NewBuffer(data), json.DefaultOptionsV1())
+	for token, err := tokens.ReadToken(); err == nil; token, err = tokens.ReadToken() {
+		if text := token.String(); strings.Contains(text, replacement) {
+			written[text] = true
 		}
 	}
-	return []byte(`""`), nil // also valid as a map's key
+	for text := range stringsIn(value) {
+		if !utf8.ValidString(text) && written[string([]rune(text))] {
+			return errUTF8
+		}
+	}
+	return nil
 }
 
-// textSearch has the references of a decoded copy that were followed, because UnmarshalJSON may build a cycle.
-type textSearch map[reference]bool
+// stringsIn yields the strings that a value owns. It leaves out what other goroutines may be changing: fields tagged json:"-",
+// whatever an unexported pointer refers to, and the unexported fields of a struct with a lock.
+func stringsIn(root reflect.Value) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		seen := make(map[reference]bool)
+		for todo := []reflect.Value{root}; len(todo) > 0; {
+			v := todo[len(todo)-1]
+			todo = todo[:len(todo)-1]
+			switch v.Kind() {
+			case reflect.String:
+				if !yield(v.String()) {
+					return
+				}
+			case reflect.Pointer, reflect.Map, reflect.Slice:
+				if r := (reference{v.Pointer(), v.Type()}); !seen[r] {
+					seen[r], todo = true, appendParts(todo, v)
+				}
+			default:
+				todo = appendParts(todo, v)
+			}
+		}
+	}
+}
 
 type reference struct {
-	to   uintptr
-	kind reflect.Type
+	address uintptr
+	to      reflect.Type
 }
 
-// lost reports whether a value has invalid text where its decoded copy has the replacement. It enters unexported fields,
-// but only as far as the copy has data of its own: the rest, such as a logger, may be in use by other goroutines.
-func (s textSearch) lost(a, b reflect.Value) bool {
-	if !a.IsValid() || !b.IsValid() || a.Type() != b.Type() || !s.enter(a, b) {
-		return false
-	}
-	switch a.Kind() {
-	case reflect.String:
-		return isReplaced([]byte(a.String()), []byte(b.String()))
+func appendParts(parts []reflect.Value, v reflect.Value) []reflect.Value {
+	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
-		return s.lost(a.Elem(), b.Elem())
-	case reflect.Map:
-		return s.lostInMap(a, b)
+		if isExported := v.CanInterface(); isExported || v.Kind() == reflect.Interface {
+			parts = append(parts, v.Elem())
+		}
 	case reflect.Struct:
-		for i := range a.NumField() {
-			if s.lost(a.Field(i), b.Field(i)) {
-				return true
+		info := describe(v.Type())
+		for _, f := range info.fields {
+			if f.IsExported() || !info.hasLock {
+				parts = append(parts, v.FieldByIndex(f.Index))
 			}
 		}
-	case reflect.Slice, reflect.Array:
-		if a.Kind() == reflect.Slice && a.Type().Elem().Kind() == reflect.Uint8 {
-			return isReplaced(a.Bytes(), b.Bytes())
+	case reflect.Map, reflect.Slice, reflect.Array:
+		if v.Kind() != reflect.Map && isInteger(v.Type().Elem()) {
+			break // a large []byte would fill the list
 		}
-		for i := range min(a.Len(), b.Len()) {
-			if s.lost(a.Index(i), b.Index(i)) {
-				return true
-			}
+		for key, element := range v.Seq2() {
+			parts = append(parts, key, element)
 		}
 	}
-	return false
-}
-
-func (s textSearch) lostInMap(a, b reflect.Value) bool {
-	for key, value := range a.Seq2() {
-		other := b.MapIndex(key)
-		isInvalidKey := key.Kind() == reflect.String && !utf8.ValidString(key.String())
-		if isInvalidKey && !other.IsValid() || s.lost(value, other) {
-			return true
-		}
-	}
-	return false
-}
-
-// enter reports whether the search goes on into b. It follows each reference once, and none that is nil or shared with a.
-func (s textSearch) enter(a, b reflect.Value) bool {
-	if kind := b.Kind(); kind != reflect.Pointer && kind != reflect.Map && kind != reflect.Slice {
-		return true
-	}
-	r := reference{b.Pointer(), b.Type()}
-	if b.IsNil() || r.to == a.Pointer() || s[r] {
-		return false
-	}
-	s[r] = true
-	return true
-}
-
-func isReplaced(text, back []byte) bool {
-	return !utf8.Valid(text) && utf8.Valid(back) && mayHaveReplaced(back)
+	return parts
 }
