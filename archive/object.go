@@ -61,6 +61,7 @@ func seal(name string, content []byte) ([]byte, uint64, error) {
 		return nil, 0, fmt.Errorf("%s has %d bytes: %w", name, len(content), ErrObjectTooLarge)
 	}
 	object := make([]byte, blockAt+s2.MaxEncodedLen(len(content)))
+	//lint:ignore SA1019 S2 is part of the archive's format.
 	object = object[:blockAt+len(s2.Encode(object[blockAt:], content))]
 	if len(object) > MaxObjectSize {
 		return nil, 0, fmt.Errorf("%s has %d bytes: %w", name, len(object), ErrObjectTooLarge)

@@ -26,6 +26,7 @@ func compressFrame(buf []byte, start int, scratch *[]byte) ([]byte, byte) {
 	if need := s2.MaxEncodedLen(len(body)); cap(*scratch) < need {
 		*scratch = make([]byte, need)
 	}
+	//lint:ignore SA1019 S2 is part of the protocol.
 	small := s2.Encode((*scratch)[:cap(*scratch)], body)
 	if len(small) >= len(body) {
 		return buf, 0

@@ -91,6 +91,7 @@ func TestSizesAreNotBelieved(t *testing.T) {
 	if f, err := whole.next(); err != nil || !bytes.Equal(f.body, body) {
 		t.Errorf("a frame of %d bytes does not come back: %v", len(body), err)
 	}
+	//lint:ignore SA1019 S2 is part of the protocol.
 	packed := append(openFrame(nil), s2.Encode(nil, make([]byte, size))...)
 	sealFrame(packed, 0, frameMessages, flagCompressed)
 	bomb := frameReader{r: bufio.NewReader(bytes.NewReader(packed)), max: 64 << 20}
