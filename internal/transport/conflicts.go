@@ -48,6 +48,8 @@ const (
 type conflictKey struct {
 	kind ConflictKind
 	node id.Node
+	// inbound is set if the peer has misdialed this node. That says nothing about how long this node has misdialed the peer.
+	inbound bool
 }
 
 // conflicts remembers recent conflicts. The zero value is ready for use.
@@ -56,28 +58,36 @@ type conflicts struct {
 	recent map[conflictKey]Conflict
 }
 
+// side is this node's part in a handshake.
+type side bool
+
+const asDialer, asListener side = false, true
+
 // noteHandshake records the conflict that a failed handshake shows, if any.
-func (c *conflicts) noteHandshake(node id.Node, err error) {
+func (c *conflicts) noteHandshake(node id.Node, err error, as side) {
 	switch {
 	case errors.Is(err, ErrWrongCluster):
 		c.note(OtherCluster, node, err)
 	case errors.Is(err, ErrWrongNode):
-		c.note(OtherNode, node, err)
+		c.record(conflictKey{kind: OtherNode, node: node, inbound: as == asListener}, err)
 	}
 }
 
 func (c *conflicts) note(kind ConflictKind, node id.Node, err error) {
+	c.record(conflictKey{kind: kind, node: node}, err)
+}
+
+func (c *conflicts) record(key conflictKey, err error) {
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.expireLocked(now)
-	key := conflictKey{kind, node}
 	conflict, known := c.recent[key]
 	if !known {
-		if c.countLocked(kind) >= maxConflicts {
+		if c.countLocked(key.kind) >= maxConflicts {
 			return
 		}
-		conflict = Conflict{Kind: kind, Node: node, First: now}
+		conflict = Conflict{Kind: key.kind, Node: key.node, First: now}
 	}
 	conflict.Err, conflict.Last = err, now
 	if c.recent == nil {
@@ -90,8 +100,8 @@ func (c *conflicts) note(kind ConflictKind, node id.Node, err error) {
 func (c *conflicts) admittedBy(node id.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.recent, conflictKey{DuplicateSelf, node})
-	delete(c.recent, conflictKey{OtherCluster, node})
+	delete(c.recent, conflictKey{kind: DuplicateSelf, node: node})
+	delete(c.recent, conflictKey{kind: OtherCluster, node: node})
 }
 
 func (c *conflicts) countLocked(kind ConflictKind) (n int) {
@@ -115,6 +125,6 @@ func (t *Transport) Conflicts() []Conflict {
 	defer c.mu.Unlock()
 	c.expireLocked(time.Now())
 	return slices.SortedFunc(maps.Values(c.recent), func(a, b Conflict) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), a.Node.Compare(b.Node))
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), a.Node.Compare(b.Node), a.First.Compare(b.First))
 	})
 }

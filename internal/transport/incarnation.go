@@ -27,7 +27,7 @@ func (t *Transport) takeAnswer(node id.Node, err error) {
 	case err == nil:
 		t.conflicts.admittedBy(node)
 	case !errors.As(err, &refusal):
-		t.conflicts.noteHandshake(node, err)
+		t.conflicts.noteHandshake(node, err, asDialer)
 	case refusal.duplicate:
 		t.conflicts.note(DuplicateSelf, node, err)
 	default:

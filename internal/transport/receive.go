@@ -41,7 +41,7 @@ func (t *Transport) serve(raw net.Conn, number uint64) {
 	}
 	if err != nil && t.ctx.Err() == nil {
 		t.counters.refused.Add(1)
-		t.conflicts.noteHandshake(who.node, err)
+		t.conflicts.noteHandshake(who.node, err, asListener)
 		t.warnRefused(raw, who, err)
 	}
 }
