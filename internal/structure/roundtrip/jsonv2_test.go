@@ -48,22 +48,16 @@ func TestEveryEncodingMethodCounts(t *testing.T) {
 }
 
 // tags encodes itself through encoding/json, which replaces bytes before the codec sees them.
-type tags struct {
-	set   map[string]bool
-	owner *tags
-}
+type tags struct{ set map[string]bool }
 
 func (s tags) MarshalJSON() ([]byte, error) { return json.Marshal(s.set) }
 
 func (s *tags) UnmarshalJSON(data []byte) error {
-	s.owner = s
 	return json.Unmarshal(data, &s.set)
 }
 
 func newTags(name string) *tags {
-	s := &tags{set: map[string]bool{name: true}}
-	s.owner = s
-	return s
+	return &tags{set: map[string]bool{name: true}}
 }
 
 func TestOnlyReplacedBytesAreRefused(t *testing.T) {
@@ -131,23 +125,32 @@ func TestOnlyEncodedTextCounts(t *testing.T) {
 	check(t, cycle, kept, "")
 }
 
-// locked has a cache that other goroutines may write.
-type locked struct {
-	mu    sync.Mutex
-	cache map[string]bool
-	Name  string
+type lazy struct{ N *int }
+
+func (l *lazy) MarshalText() ([]byte, error) { return fmt.Append(nil, *l.N), nil }
+
+func TestMethodThatTheEncoderSkipsMayPanic(t *testing.T) {
+	check(t, map[string]lazy{"\ufffd": {}}, kept, "")
 }
 
-func TestSearchEntersNothingThatMayBeInUse(t *testing.T) {
-	value := struct {
-		Locked  *locked
-		Ignored []string `json:"-"`
-		foreign *string
-		own     []fmt.Stringer
-	}{&locked{cache: map[string]bool{"cache": true}, Name: "name"}, []string{"ignored"}, new("foreign"), []fmt.Stringer{json.Number("own")}}
-	value.Locked.mu.Lock()
-	defer value.Locked.mu.Unlock()
-	if got := slices.Sorted(stringsIn(reflect.ValueOf(value))); !slices.Equal(got, []string{"name", "own"}) {
+func TestSearchIsBoundedAndEntersNothingShared(t *testing.T) {
+	type locked struct {
+		sync.Mutex
+		Hits map[string]bool
+	}
+	value := &struct {
+		Locked   locked
+		Foreign  *box[string]
+		Ignored  []string `json:"-"`
+		Long     []string
+		index    map[string]bool
+		Optional *string
+		own      []fmt.Stringer
+	}{
+		locked{Hits: map[string]bool{"locked": true}}, &box[string]{"foreign"}, []string{"ignored"}, make([]string, 100),
+		map[string]bool{"shared": true}, new("optional"), []fmt.Stringer{json.Number("own")},
+	}
+	if got := slices.Sorted(stringsIn(reflect.ValueOf(value), 100)); !slices.Equal(got, []string{"optional", "own"}) {
 		t.Errorf("found %q", got)
 	}
 }

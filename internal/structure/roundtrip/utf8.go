@@ -44,6 +44,8 @@ var refuseReplacing = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.Allow
 
 // checkMethod refuses a value that has an invalid string, if the JSON from its method has that string with the replacement.
 func checkMethod(value reflect.Value, marshal func() ([]byte, error)) error {
+	// The encoder calls no method with a pointer receiver on a map's value, so such a method need not work there.
+	defer func() { _ = recover() }()
 	data, err := marshal()
 	if err != nil || !mayHaveReplaced(data) {
 		return nil
@@ -55,7 +57,7 @@ func checkMethod(value reflect.Value, marshal func() ([]byte, error)) error {
 			written[text] = true
 		}
 	}
-	for text := range stringsIn(value) {
+	for text := range stringsIn(value, partsPerByte*len(data)) {
 		if !utf8.ValidString(text) && written[string([]rune(text))] {
 			return errUTF8
 		}
@@ -63,51 +65,43 @@ func checkMethod(value reflect.Value, marshal func() ([]byte, error)) error {
 	return nil
 }
 
-// stringsIn yields the strings that a value owns. It leaves out what other goroutines may be changing: fields tagged json:"-",
-// whatever an unexported pointer refers to, and the unexported fields of a struct with a lock.
-func stringsIn(root reflect.Value) iter.Seq[string] {
+// partsPerByte bounds a search by the size of the JSON, because many values may share data that they do not encode.
+const partsPerByte = 4
+
+// stringsIn yields the strings among the first parts of a value.
+func stringsIn(pointer reflect.Value, limit int) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		seen := make(map[reference]bool)
-		for todo := []reflect.Value{root}; len(todo) > 0; {
-			v := todo[len(todo)-1]
-			todo = todo[:len(todo)-1]
-			switch v.Kind() {
-			case reflect.String:
-				if !yield(v.String()) {
-					return
-				}
-			case reflect.Pointer, reflect.Map, reflect.Slice:
-				if r := (reference{v.Pointer(), v.Type()}); !seen[r] {
-					seen[r], todo = true, appendParts(todo, v)
-				}
-			default:
-				todo = appendParts(todo, v)
+		parts := []reflect.Value{pointer.Elem()}
+		for i := 0; i < len(parts); i++ {
+			if parts[i].Kind() != reflect.String {
+				parts = appendParts(parts, parts[i], limit)
+			} else if !yield(parts[i].String()) {
+				return
 			}
 		}
 	}
 }
 
-type reference struct {
-	address uintptr
-	to      reflect.Type
-}
-
-func appendParts(parts []reflect.Value, v reflect.Value) []reflect.Value {
+// appendParts leaves out what other goroutines may be changing, because a race on a map ends the process:
+// anything but a string behind a pointer, a struct with a lock, and an unexported map beside other fields.
+func appendParts(parts []reflect.Value, v reflect.Value, limit int) []reflect.Value {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
-		if isExported := v.CanInterface(); isExported || v.Kind() == reflect.Interface {
+		if v.Kind() == reflect.Interface || v.Elem().Kind() == reflect.String {
 			parts = append(parts, v.Elem())
 		}
 	case reflect.Struct:
 		info := describe(v.Type())
 		for _, f := range info.fields {
-			if f.IsExported() || !info.hasLock {
+			mayBeShared := f.Type.Kind() == reflect.Map && !f.IsExported() && len(info.fields) > 1
+			if !info.hasLock && !mayBeShared {
 				parts = append(parts, v.FieldByIndex(f.Index))
 			}
 		}
 	case reflect.Map, reflect.Slice, reflect.Array:
-		if v.Kind() != reflect.Map && isInteger(v.Type().Elem()) {
-			break // a large []byte would fill the list
+		isBytes := v.Kind() != reflect.Map && isInteger(v.Type().Elem())
+		if isBytes || len(parts)+v.Len() > limit {
+			break
 		}
 		for key, element := range v.Seq2() {
 			parts = append(parts, key, element)
