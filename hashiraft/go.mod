@@ -3,7 +3,7 @@ module github.com/copycat-replication/copycat/hashiraft
 go 1.27.0
 
 require (
-	github.com/copycat-replication/copycat v0.0.0-20270105221301-2b299d9b66ad
+	github.com/copycat-replication/copycat v0.0.0-20270108121323-d629c5223716
 	github.com/hashicorp/raft v1.7.3
 )
 
