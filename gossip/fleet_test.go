@@ -86,6 +86,11 @@ func (p *pods) fleet(voting, nonVoting int, change func(Config) Config) (voters,
 		all[n-1].Found(podCluster)
 	}
 	time.Sleep(15 * time.Second)
+	// A node that has missed the broadcast of a join learns of it from a later push/pull.
+	lacksNodes := func(g *Gossip) bool { return g.Stats().Alive < len(all) }
+	for deadline := time.Now().Add(2 * time.Minute); slices.ContainsFunc(all, lacksNodes) && time.Now().Before(deadline); {
+		time.Sleep(time.Second)
+	}
 	p.allAlive(all...)
 	return all[:voting], all[voting:]
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -91,6 +92,12 @@ func TestWaitOnTheStandbyEndsOrSaysWhy(t *testing.T) {
 
 		// Beside a node that is not drained, the site is to get copies again. That node has no space for them.
 		c.on(neighbor).expect(0, "", "undrain")
+		isDrained := func(n copycat.NodeStatus) bool { return n.NodeID == c.nodeID(neighbor) && n.Drained }
+		for deadline := time.Now().Add(time.Minute); slices.ContainsFunc(c.Node(standby).Status().Nodes, isDrained); time.Sleep(100 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				c.Fatal("gossip has not told the standby that its neighbor is undrained")
+			}
+		}
 		c.healthy()
 		c.FillDisk(neighbor, 0)
 		c.expect(0, "", "create", "map", "invoices")
