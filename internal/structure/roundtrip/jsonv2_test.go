@@ -76,7 +76,7 @@ func TestOnlyReplacedBytesAreRefused(t *testing.T) {
 func TestTagsAreReadAsTheDecoderReadsThem(t *testing.T) {
 	tags := []string{"", "a", "€", "a b", `a\b`, `a-b"`, `1\`, `'a'`, "-,", "a,case:strict", ",case:ignore", ",embed", "a,embed", ",omitempty,embed"}
 	names := []string{"F", "f", "a", "A", "€", "a b", "a-b", "1", "-", "V", "other"}
-	for _, typ := range []reflect.Type{reflect.TypeFor[int](), reflect.TypeFor[*box[int]](), reflect.TypeFor[counts](), reflect.TypeFor[map[int]int](), reflect.TypeFor[jsontext.Value]()} {
+	for _, typ := range []reflect.Type{reflect.TypeFor[int](), reflect.TypeFor[*box[int]](), reflect.TypeFor[counts](), reflect.TypeFor[map[int]int](), reflect.TypeFor[map[folded]int](), reflect.TypeFor[jsontext.Value]()} {
 		for _, tag := range tags {
 			outer := reflect.StructOf([]reflect.StructField{{Name: "F", Type: typ, Tag: reflect.StructTag("json:" + strconv.Quote(tag))}})
 			shape := shapeOf(outer, map[reflect.Type]*Shape{})
@@ -139,16 +139,20 @@ func TestSearchIsBoundedAndEntersNothingShared(t *testing.T) {
 		Hits map[string]bool
 	}
 	value := &struct {
-		Locked   locked
-		Foreign  *box[string]
+		Locked  locked
+		Foreign *box[string]
+		Guarded struct {
+			Lock *sync.Mutex
+			Name string
+		}
 		Ignored  []string `json:"-"`
 		Long     []string
 		index    map[string]bool
 		Optional *string
 		own      []fmt.Stringer
 	}{
-		locked{Hits: map[string]bool{"locked": true}}, &box[string]{"foreign"}, []string{"ignored"}, make([]string, 100),
-		map[string]bool{"shared": true}, new("optional"), []fmt.Stringer{json.Number("own")},
+		Locked: locked{Hits: map[string]bool{"locked": true}}, Foreign: &box[string]{"foreign"}, Ignored: []string{"ignored"}, Long: make([]string, 100),
+		index: map[string]bool{"shared": true}, Optional: new("optional"), own: []fmt.Stringer{json.Number("own")},
 	}
 	if got := slices.Sorted(stringsIn(reflect.ValueOf(value), 100)); !slices.Equal(got, []string{"optional", "own"}) {
 		t.Errorf("found %q", got)

@@ -98,8 +98,11 @@ func fieldsOf(t reflect.Type, outer []reflect.Type) (fields []field) {
 }
 
 func takesAnyMember(t reflect.Type) bool {
-	isObject := t.Kind() == reflect.Map && t.Key().Kind() == reflect.String
-	return isObject && !marshals(t.Key()) && !unmarshals(t.Key()) || t == reflect.TypeFor[jsontext.Value]()
+	if t.Kind() != reflect.Map {
+		return t == reflect.TypeFor[jsontext.Value]()
+	}
+	keyHasMethods := marshals(t.Key()) || unmarshals(t.Key())
+	return t.Key().Kind() == reflect.String && !keyHasMethods
 }
 
 var identifier = regexp.MustCompile(`^[\pL_][\pL\pN_]*`)

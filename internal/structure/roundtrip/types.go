@@ -26,7 +26,8 @@ func describe(t reflect.Type) *typeInfo {
 	info := &typeInfo{trusted: unmarshals(t) || t == reflect.TypeFor[json.Number]()}
 	if t.Kind() == reflect.Struct && !isSync(t) {
 		for f := range t.Fields() {
-			info.hasLock = info.hasLock || isSync(f.Type) || f.Type.Kind() == reflect.Pointer && isSync(f.Type.Elem())
+			pointsToLock := f.Type.Kind() == reflect.Pointer && isSync(f.Type.Elem())
+			info.hasLock = info.hasLock || isSync(f.Type) || pointsToLock
 			if f.Tag.Get("json") == "-" || isSync(f.Type) || isProtobufInternal(t, f) {
 				continue
 			}
