@@ -48,6 +48,14 @@ func (l *slowLine) carried() int {
 	return l.sent
 }
 
+// hold makes the line carry nothing new for a while, and waits that long.
+func (l *slowLine) hold(d time.Duration) {
+	l.mu.Lock()
+	l.free = time.Now().Add(d)
+	l.mu.Unlock()
+	time.Sleep(d)
+}
+
 // takes is how long so many bytes take that share the link with so many others.
 func (l *slowLine) takes(size, others int) time.Duration {
 	return time.Duration(size*(1+others))*time.Second/time.Duration(l.rate) + time.Nanosecond

@@ -94,7 +94,7 @@ func TestCorruptEntryThatAFollowerLacksIsRepaired(t *testing.T) {
 	})
 }
 
-// Only some of the groups have entries in memory at a time. The queue empties many times between two ticks.
+// Some groups fetch their entries, and others have them in the cache. The queue empties many times between two ticks.
 func TestManyGroupsFillAFastLink(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
@@ -103,14 +103,14 @@ func TestManyGroupsFillAFastLink(t *testing.T) {
 		l := &slowLine{rate: rate, limit: 8 << 20, groups: 24}
 		var took time.Duration
 		l.meanwhile = func(c *rig.Cluster) {
-			c.Wait(time.Minute, "the first entries", func() bool { return l.carried() > 1<<20 })
-			began := time.Now()
-			c.Wait(time.Minute, "most entries", func() bool { return l.carried() > lacks*2/3 })
+			l.hold(time.Second) // each leader learns of the member's return with its own next heartbeat
+			began, before := time.Now(), l.carried()
+			c.Wait(time.Minute, "most entries", func() bool { return l.carried()-before > lacks*9/10 })
 			took = time.Since(began)
 		}
 		l.catchUp(t, lacks)
-		if t.Logf("two thirds took %s", took); took > lacks*time.Second/rate {
-			t.Errorf("two thirds of the entries took %s, longer than the link needs for all", took)
+		if t.Logf("nine tenths took %s", took); took > lacks*time.Second/rate {
+			t.Errorf("nine tenths of the entries took %s, longer than the link needs for all", took)
 		}
 	})
 }

@@ -51,9 +51,10 @@ type stage uint8
 
 const (
 	queued   stage = iota // in lane.queued
-	running               // in lane.started, as are the next two
+	running               // in lane.started, as are the next three
 	fetched               // it has entries
 	failed                // the step must read for itself
+	waiting               // it fetches nothing, and only holds the replica's turn: see Reader.AwaitCapacity
 	released              // only its Reader still lists it
 )
 
@@ -82,7 +83,7 @@ type Pool struct {
 	clock api.Clock
 	spawn func(task func()) bool
 
-	inUse atomic.Bool // bytes is not zero. Every acknowledgement reads it
+	inUse atomic.Bool // there are pieces. Every acknowledgement reads it
 
 	mu      sync.Mutex
 	lanes   []*lane // those with pieces, the least recently served one first
@@ -121,14 +122,29 @@ func (p *Pool) Tick() {
 }
 
 func (p *Pool) enqueueLocked(req Request, log Log) *piece {
-	l := p.findLocked(req.Lane)
-	if l == nil {
-		l = &lane{Lane: req.Lane}
-		p.lanes = append(p.lanes, l)
-	}
+	l := p.openLocked(req.Lane)
 	x := &piece{Request: req, log: log, lane: l}
 	l.queued = append(l.queued, x)
 	return x
+}
+
+// addWaitingLocked adds a piece that only waits for its turn in Reader.WakeNext.
+func (p *Pool) addWaitingLocked(req Request, log Log) *piece {
+	l := p.openLocked(req.Lane)
+	x := &piece{Request: req, log: log, lane: l, stage: waiting, deadline: p.clock.Now().Add(keepUnread)}
+	l.started = append(l.started, x)
+	p.inUse.Store(true)
+	return x
+}
+
+// openLocked returns a lane, to which the caller must add a piece.
+func (p *Pool) openLocked(key Lane) *lane {
+	l := p.findLocked(key)
+	if l == nil {
+		l = &lane{Lane: key}
+		p.lanes = append(p.lanes, l)
+	}
+	return l
 }
 
 func (p *Pool) findLocked(key Lane) *lane {
@@ -212,7 +228,7 @@ func (p *Pool) countLocked(x *piece, bytes int64) {
 	p.bytes += bytes - x.bytes
 	x.lane.bytes += bytes - x.bytes
 	x.bytes = bytes
-	p.inUse.Store(p.bytes > 0)
+	p.inUse.Store(len(p.lanes) > 0)
 }
 
 // releaseLocked forgets a piece that is not running.

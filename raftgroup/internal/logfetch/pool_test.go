@@ -126,3 +126,30 @@ func TestWakeNextWakesTheOtherHoldersInTurn(t *testing.T) {
 	got := [5]int{list[0].wakeUp, list[1].wakeUp, list[2].wakeUp, elsewhere.wakeUp, running.wakeUp}
 	equal(t, "wake-ups, of which each fetch made one", got, [5]int{1, 3, 2, 1, 0})
 }
+
+// Replicas whose entries are cached once slept until their next tick, and left the link idle.
+func TestWakeNextWakesAReplicaWithoutEntriesOnce(t *testing.T) {
+	t.Parallel()
+	r, req := newRig(t, 0), from(1, 2)
+	acknowledged, first, second := r.replica(), r.replica(), r.replica()
+	for _, g := range []*replica{first, second, first} {
+		g.AwaitCapacity(req.For, req.Lane)
+	}
+	for _, want := range [][2]int{{1, 0}, {1, 1}, {1, 1}} {
+		acknowledged.WakeNext(req.Lane)
+		equal(t, "wake-ups", [2]int{first.wakeUp, second.wakeUp}, want)
+	}
+	r.expectEmpty()
+}
+
+func TestFetchReplacesTheWaitForCapacity(t *testing.T) {
+	t.Parallel()
+	r, req := newRig(t, 0), from(1, 2)
+	g := r.replica()
+	g.AwaitCapacity(req.For, req.Lane)
+	equal(t, "prepared", g.Prepare(req), false)
+	g.AwaitCapacity(req.For, req.Lane)
+	r.runAll()
+	equal(t, "its piece", g.read(req, PieceBytes), "1-4")
+	r.expectEmpty()
+}

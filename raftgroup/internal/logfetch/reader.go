@@ -156,6 +156,17 @@ func (r *Reader) OnWake() {
 	}
 }
 
+// AwaitCapacity says that entries for a member wait for the link of a lane, so that WakeNext wakes this replica too.
+// A replica whose entries are in the log's cache has no piece otherwise.
+func (r *Reader) AwaitCapacity(member id.Replica, key Lane) {
+	r.pool.mu.Lock()
+	defer r.pool.mu.Unlock()
+	r.pieces = slices.DeleteFunc(r.pieces, func(x *piece) bool { return x.stage == released })
+	if !slices.ContainsFunc(r.pieces, func(x *piece) bool { return x.For == member }) {
+		r.pieces = append(r.pieces, r.pool.addWaitingLocked(Request{For: member, Lane: key}, r.log))
+	}
+}
+
 // WakeNext says that the link of a lane has capacity again. It wakes the other replica whose piece has waited the longest.
 // That replica may have no append in flight, and would hold up the lane's queue until its next tick.
 func (r *Reader) WakeNext(key Lane) {
@@ -165,9 +176,13 @@ func (r *Reader) WakeNext(key Lane) {
 	var next *piece
 	r.pool.mu.Lock()
 	if l := r.pool.findLocked(key); l != nil {
-		if i := slices.IndexFunc(l.started, func(x *piece) bool { return x.stage == fetched && x.log != r.log }); i >= 0 {
+		awaitsLink := func(x *piece) bool { return (x.stage == fetched || x.stage == waiting) && x.log != r.log }
+		if i := slices.IndexFunc(l.started, awaitsLink); i >= 0 {
 			next = l.started[i]
 			l.started = append(without(l.started, next), next)
+			if next.stage == waiting { // the replica asks again if the link is still full
+				r.pool.releaseLocked(next)
+			}
 		}
 	}
 	r.pool.mu.Unlock()

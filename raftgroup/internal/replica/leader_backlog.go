@@ -28,7 +28,7 @@ func (d *leaderDuties) sendBacklog(g *Replica, to uint64) {
 		return
 	}
 	node, known := g.nodeOf(id.Replica(to))
-	next, last, due := d.backlogs.Take(to, func(size int, patient bool) bool { return !known || g.host.Network.HasRoom(node, g.key, size, patient) })
+	next, last, due := d.backlogs.Take(to, func(size int, patient bool) bool { return !known || g.askForCapacity(to, node, size, patient) })
 	if !due {
 		return
 	}
@@ -46,7 +46,9 @@ func (d *leaderDuties) sendBacklog(g *Replica, to uint64) {
 			err = g.transmit(node, m)
 		}
 		if errors.Is(err, api.ErrBusy) {
-			d.backlogs.PutBack(to, next, last, proto.Size(m), isPatient(m, g.lastIndex))
+			patient := isPatient(m, g.lastIndex)
+			d.backlogs.PutBack(to, next, last, proto.Size(m), patient)
+			g.awaitCapacity(to, node, patient)
 			return
 		}
 		if err != nil {

@@ -190,14 +190,30 @@ func (g *Replica) continueCatchUp() {
 		req := g.requestFor(x.follower, node, x.next, g.lastIndex)
 		req.Probe = x.isProbed
 		patient := !x.isProbed && req.Lane.Class != logfetch.Recent
-		// The fetch comes first: only a replica with a piece is woken when the queue has capacity again.
-		if !g.fetched.Prepare(req) || !g.host.Network.HasRoom(node, g.key, maxMessageBytes, patient) {
+		if !g.fetched.Prepare(req) || !g.askForCapacity(x.follower, node, maxMessageBytes, patient) {
 			continue
 		}
 		prompt := &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(x.follower), To: new(uint64(g.self)), Term: new(g.ledTerm)}
 		if err := g.rn.Step(prompt); err != nil {
 			g.log.Debug("catch-up waits for the follower's next answer", "follower", x.follower, "error", err)
 		}
+	}
+}
+
+// askForCapacity reports whether the queue to a follower's node takes an append. If not, it calls awaitCapacity.
+func (g *Replica) askForCapacity(follower uint64, node id.Node, size int, patient bool) bool {
+	hasRoom := g.host.Network.HasRoom(node, g.key, size, patient)
+	if !hasRoom {
+		g.awaitCapacity(follower, node, patient)
+	}
+	return hasRoom
+}
+
+// awaitCapacity has another group's acknowledgement wake a catch-up that has met a full queue. With no append of its
+// own in flight, it would leave the link idle until its next tick.
+func (g *Replica) awaitCapacity(follower uint64, node id.Node, patient bool) {
+	if patient {
+		g.fetched.AwaitCapacity(id.Replica(follower), g.lane(node, false))
 	}
 }
 

@@ -88,6 +88,7 @@ func (g *Replica) send(m *raftpb.Message) {
 			g.rn.ReportSnapshot(m.GetTo(), raft.SnapshotFailure)
 		case m.GetType() == raftpb.MsgApp && errors.Is(err, api.ErrBusy):
 			g.leader.backlogs.OnQueueFull(m)
+			g.awaitCapacity(m.GetTo(), node, isPatient(m, g.lastIndex))
 		case m.GetType() == raftpb.MsgApp:
 			g.rn.ReportUnreachable(m.GetTo())
 			g.leader.routes.OnUnreachable(m.GetTo())
