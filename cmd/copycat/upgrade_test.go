@@ -26,7 +26,7 @@ func TestUpgradeOfARestoredCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cc.Shutdown()
-	expectCommand(t, "", 0, "can go back to a release of feature level 5", "status", dir)
+	expectCommand(t, "", 0, "can go back to a release of feature level 6", "status", dir)
 	expectCommand(t, "", 0, "The upgrade is held", "upgrade", "-hold", dir)
 	expectCommand(t, "", 0, "The upgrade becomes final at", "upgrade", "-resume", dir)
 	expectCommand(t, "", 0, "because an operator finalized the upgrade", "upgrade", "-finalize", dir)

@@ -35,7 +35,7 @@ const (
 	// maxUpgradeNames bounds the names in a sentence.
 	maxUpgradeNames = 5
 	// lastReleaseLevel is the lowest level to which this build can be rolled back, however low the final level is.
-	lastReleaseLevel = 5
+	lastReleaseLevel = 6
 )
 
 func someOf(names []string) string {
@@ -66,6 +66,8 @@ func describeUpgrade(f *UpgradeFacts, c *Cluster) *Upgrade {
 		u.Rollback = fmt.Sprintf("The cluster needs a release of feature level %d, because the program has used a newer feature in %s.", u.RollbackLevel, someOf(raised))
 	case !u.Open:
 		u.Rollback = fmt.Sprintf("The cluster can run any release of feature level %d. It cannot go back further, because %s.", f.Final, f.Cause)
+	case f.Level <= lowest: // finalizing changes nothing about the rollback
+		u.Rollback = fmt.Sprintf("The cluster can go back to a release of feature level %d.", lowest)
 	default:
 		u.Rollback = fmt.Sprintf("The cluster can go back to a release of feature level %d, until the upgrade is final or the program uses a newer feature.", lowest)
 	}

@@ -17,3 +17,11 @@ func TestRollbackGoesToTheLastRelease(t *testing.T) {
 		}
 	}
 }
+
+func TestFinalizingTheLastReleasesLevelEndsNoRollback(t *testing.T) {
+	last := released.Last().Level
+	u := describeUpgrade(&UpgradeFacts{Level: last, Final: 3}, &Cluster{})
+	if u.RollbackLevel != last || !strings.Contains(u.Rollback, "can go back") || strings.Contains(u.Rollback, "until") {
+		t.Errorf("%+v", u)
+	}
+}

@@ -15,7 +15,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
-	"github.com/copycat-replication/copycat/internal/testing/released"
 	"github.com/copycat-replication/copycat/structures/eventlog"
 )
 
@@ -58,7 +57,7 @@ func TestReleasedLogsGetTheDefaultOnceFinal(t *testing.T) {
 		defer cc.Shutdown()
 		l := rig.Must(eventlog.Open[string](ctx, cc, "read"))(t)
 		stored := rig.Must(l.Consumers(ctx))(t)
-		expectHolds(ctx, t, dir, "read", l, false)
+		expectHolds(ctx, t, dir, "read", l, writerOf(fixture).Level >= keepLevel)
 		must(t, copycat.FinalizeUpgrade(ctx, cc))
 		expectHolds(ctx, t, dir, "read", l, true)
 		rig.Equal(t, rig.Must(l.Consumers(ctx))(t), stored)
@@ -70,7 +69,7 @@ func TestBackupsKeepALogsPolicy(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	dir := restoreFixture(t, "testdata/"+released.Last().Short+"-level3")
+	dir := restoreFixture(t, "testdata/70ce8ccd-level3") // the last release below keepLevel
 	for _, round := range []struct{ holds, finalize bool }{{}, {finalize: true}, {holds: true}} {
 		cc := startNode(t, dir)
 		defer cc.Shutdown()

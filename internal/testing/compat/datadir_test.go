@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -35,8 +36,12 @@ func forEachRelease(t *testing.T, test func(t *testing.T, fixture string)) {
 
 // forEachFixture runs a test on the fixtures with a suffix, which the releases have from first on.
 func forEachFixture(t *testing.T, first, suffix string, test func(t *testing.T, fixture string)) {
+	forFixturesOf(t, released.Since(first), suffix, test)
+}
+
+func forFixturesOf(t *testing.T, releases []released.Release, suffix string, test func(t *testing.T, fixture string)) {
 	t.Parallel()
-	for _, release := range released.Since(first) {
+	for _, release := range releases {
 		t.Run(release.Number, func(t *testing.T) {
 			t.Parallel()
 			fixture := "testdata/" + release.Short + suffix
@@ -44,6 +49,11 @@ func forEachFixture(t *testing.T, first, suffix string, test func(t *testing.T, 
 			test(t, fixture)
 		})
 	}
+}
+
+// writerOf returns the release that has written a fixture.
+func writerOf(fixture string) released.Release {
+	return released.All[slices.IndexFunc(released.All, func(r released.Release) bool { return strings.Contains(fixture, r.Short) })]
 }
 
 // claims has a lock for each fixture. Two copies of one have the same node ID, so the second would refuse to start.

@@ -10,14 +10,13 @@
 // upgrade, and whose standby site has been promoted. From ded5c97d on, those nodes have a roster and a
 // timeline, and RELEASE-sealed.* has a node and its archive, which a step back of the clock has sealed.
 // From cb21e0c4 on, RELEASE-skipped.* has three sites, two of which have skipped a snapshot, and rosters with an unused node.
-// From 3601e1d9 on, RELEASE-streams.* has a stream with an empty snapshot, and a log with an open poll.
+// From 3601e1d9 on, RELEASE-streams.* has a stream with an empty snapshot, and up to 70ce8ccd a log with an open poll.
 // From 9f4a5fb1 on, RELEASE-resume.* has a TypedMachine, a sharded store with a history, and an event log with a consumer.
-// RELEASE-newmap.* has a TypedMachine whose log changes a map that its snapshot lacks.
+// Up to 70ce8ccd, RELEASE-newmap.* has a TypedMachine whose log changes a map that its snapshot lacks.
+// From b4e89d51 on, RELEASE-level6.* has event logs with each policy for their consumers, and a shard whose idempotency
+// keys have windows.
 // testdata/generate builds the writers against a release and produces its files. Never regenerate
 // them to make a test pass; add those of each new release.
-//
-// The first fixtures of feature level 6 come with the release that has it. Until then, the structures' own tests pin its
-// snapshots and digests, and the tests here raise the data of earlier releases to it.
 //
 // The tests of finalizing and holding an upgrade are here too. They run this build in virtual time, and have
 // it advertise an earlier feature level.

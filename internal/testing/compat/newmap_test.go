@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
 // ownersAtFirst returns the map to which a fixture's release has applied the first change.
@@ -50,7 +51,7 @@ func edited(fixture string) copycat.TypedMachine[specimen.Registry, specimen.Req
 // that release keeps all changes. A structure whose snapshot has the map opens with and without the edit.
 func TestReleasedNewMapNeedsItsEdit(t *testing.T) {
 	long.Only(t)
-	forEachFixture(t, "0.9", "-newmap", func(t *testing.T, fixture string) {
+	forFixturesOf(t, released.Between("0.9", "0.13"), "-newmap", func(t *testing.T, fixture string) {
 		stored := reported[map[string]specimen.Registry](t, fixture)
 		cc := startNode(t, unpack(t, fixture))
 		defer cc.Shutdown()

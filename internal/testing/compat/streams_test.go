@@ -42,8 +42,7 @@ func verifyAndAppendStreams(t *testing.T, dir string, stored map[string]*streamC
 	defer cancel()
 	cc := startNode(t, dir)
 	defer cc.Shutdown()
-	for _, name := range []string{"stream", "polled"} {
-		contents := stored[name]
+	for name, contents := range stored {
 		var got, want journal
 		for i := contents.Snapshot; i < uint64(len(contents.Changes)); i++ {
 			want.Apply(i+1, [][]byte{[]byte(contents.Changes[i])})
@@ -74,6 +73,9 @@ func TestStreamsFixtureHasEmptySnapshotAndPoll(t *testing.T) {
 		}
 		if size := stream.snapshotUserSize(t, dir); size != 0 {
 			t.Errorf("the stream's snapshot has %d bytes of state", size)
+		}
+		if writerOf(fixture).Level >= 6 { // polls and their stateless announcements ended with release 0.13
+			return
 		}
 		if !slices.ContainsFunc(stream.announcements, func(a *grouppb.SnapshotAnnounce) bool { return a.Stateless }) {
 			t.Errorf("no announcement in the stream's log is stateless: %v", stream.announcements)

@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
+	"github.com/copycat-replication/copycat/internal/testing/released"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/structures/eventlog"
@@ -184,7 +185,7 @@ func TestUnchangedProgramStaysAtTheEarlierLevel(t *testing.T) {
 		}
 		status := c.survey(1)
 		rig.Equal(t, status.Health, clusterstatus.Healthy)
-		c.expectText(status.Upgrade.Rollback, "can go back to a release of feature level 5")
+		c.expectText(status.Upgrade.Rollback, "can go back to a release of feature level 6")
 		c.expectText(status.Upgrade.Next, "becomes final at 2000-01-08")
 
 		rig.Is(t, copycat.FinalizeUpgrade(ctx, c.Node(1)), nil)
@@ -205,9 +206,9 @@ func TestFeaturesOfTheLastReleaseKeepTheRollback(t *testing.T) {
 		rig.Equal(t, c.logged("cause=Queue.PutOnce"), 1)
 		rig.Equal(t, raisesLog(t, c.Node(0)), false)
 		u := c.survey(0).Upgrade
-		rig.Equal(t, u.RollbackLevel, earlier)
-		c.expectText(u.Rollback, "can go back to a release of feature level 5")
-		rig.Equal(t, keepAlive(t, c.Node(0)), keepAliveLevel) // only a level above the last release's waits
+		rig.Equal(t, u.RollbackLevel, released.Last().Level)
+		c.expectText(u.Rollback, "can go back to a release of feature level 6")
+		rig.Equal(t, keepAlive(t, c.Node(0)), keepAliveLevel) // only level 6 and above wait
 		c.expectFinal(keepAliveLevel - 1)
 
 		c.pass(upgrade.Week)

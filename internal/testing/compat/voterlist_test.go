@@ -39,7 +39,7 @@ func TestListAfterAnUpgradeFromBeforeLists(t *testing.T) {
 
 		rig.Is(t, cc.CreateDataStructure(ctx, listed, list), nil)
 		c.expectList("listed", beforeLists+1, voterList)
-		c.expectText(c.survey(0).Upgrade.Rollback, "can go back to a release of feature level 5")
+		c.expectText(c.survey(0).Upgrade.Rollback, "can go back to a release of feature level 6")
 		c.expectFinal(beforeLists)
 	})
 }

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/testing/compat/specimen"
@@ -39,7 +37,7 @@ func TestReleasedIdempotencyKeysGetTheWindow(t *testing.T) {
 				rig.Equal(t, shardLevel(cc, "store", result.Shard) == windowLevel, raised)
 			}
 		}
-		repeat(false)
+		repeat(writerOf(fixture).Level >= windowLevel)
 		must(t, copycat.FinalizeUpgrade(ctx, cc))
 		repeat(true)
 		must(t, rig.Err(store.AddShard(ctx)))
@@ -76,16 +74,7 @@ func TestWindowOfIdempotencyKeysAwaitsTheFinalUpgrade(t *testing.T) {
 		c.restartAt(build, 0, 1)
 		rig.Is(t, copycat.FinalizeUpgrade(ctx, c.Node(0)), nil)
 		store := open(0)
-		var writers errgroup.Group
-		for writer := range 256 { // displaces the earlier keys of one shard
-			writers.Go(func() (err error) {
-				for i := 0; i < 256 && err == nil; i++ {
-					_, err = store.Delete(ctx, "{0}absent", sharded.WithIdempotencyKey(strconv.Itoa(writer<<8+i)))
-				}
-				return err
-			})
-		}
-		rig.Is(t, writers.Wait(), nil)
+		displaceIdempotencyKeys(ctx, t, store)
 		rig.Is(t, store.Grow(ctx, 3), nil)
 		rig.Equal(t, shardLevel(c.Node(0), "orders", 2), windowLevel) // by the move alone
 		repeat(store, true)

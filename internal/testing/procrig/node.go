@@ -47,13 +47,13 @@ type Node struct {
 	// environment beside the rig's own. Empty: this test binary.
 	Binary string
 	Env    []string
-	// NonVoting and Bootstrap are those of its next processes' Config. Release 0.13 ignores Bootstrap.
+	// NonVoting and Bootstrap are those of its next processes' Config.
 	NonVoting, Bootstrap bool
 	// Credentials are the key and certificate files of its next processes.
 	Credentials copycat.CredentialFiles
 	// SinglePort is Config.SinglePort of its next processes.
 	SinglePort bool
-	// SecurityMode is Config.SecurityMode of its next processes, after release 0.13.
+	// SecurityMode is Config.SecurityMode of its next processes.
 	SecurityMode string
 	// JoinTimeout is Config.JoinTimeout of its next processes. Default one minute.
 	JoinTimeout time.Duration

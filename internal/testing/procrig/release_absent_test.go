@@ -27,7 +27,7 @@ func TestReleaseBesideALostNode(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			r := New(t, Options{Seed: newSeed()})
+			r := New(t, Options{SharedKey: true, Seed: newSeed()})
 			u := &upgrade{t: t, rig: r}
 			upgraded, released, lost := r.Nodes[0], r.Nodes[1], r.Nodes[2]
 			for _, n := range r.Nodes {

@@ -21,7 +21,7 @@ func TestReleaseSharesChannels(t *testing.T) {
 }
 
 func shareChannels(t *testing.T, old string, leader int) {
-	r, s, subs := begin(t, Options{SnapshotEntries: 200}, func(r *Rig) { r.Nodes[1].Binary, r.Nodes[2].Binary = old, old })
+	r, s, subs := begin(t, Options{SharedKey: true, SnapshotEntries: 200}, func(r *Rig) { r.Nodes[1].Binary, r.Nodes[2].Binary = old, old })
 	upgraded, follower := r.Nodes[0], r.Nodes[2]
 	lead(r, s, r.Nodes[leader], follower)
 

@@ -97,7 +97,7 @@ func TestReleaseLeadsADeploy(t *testing.T) {
 	old := releaseBinary(t, lastRelease)
 	t.Parallel()
 	const snapshotEntries = 20
-	r := New(t, Options{SnapshotEntries: snapshotEntries, Seed: newSeed()})
+	r := New(t, Options{SharedKey: true, SnapshotEntries: snapshotEntries, Seed: newSeed()})
 	leader, stable, canary := r.Nodes[0], r.Nodes[1], r.Nodes[2]
 	leader.Binary = old
 	r.StartAll()
@@ -169,12 +169,12 @@ func rotateIncomplete(cc copycat.CopyCat, structure string) string {
 	return fmt.Sprint(errors.Join(err, ring.Add(2, bytes.Repeat([]byte{2}, 32)), ring.Use(2)))
 }
 
-// During a key rotation, a leader of release 0.13 tries to force a snapshot out of an incomplete copy.
+// During a key rotation, a leader of the last release wants a snapshot, which an incomplete copy cannot produce.
 func TestReleaseStopsAskingAnIncompleteCopy(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
 	t.Parallel()
-	r := New(t, Options{Seed: newSeed()})
+	r := New(t, Options{SharedKey: true, Seed: newSeed()})
 	leader, subscriber := r.Nodes[0], r.Nodes[1]
 	leader.Binary = old
 	r.StartAll()

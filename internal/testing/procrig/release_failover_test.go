@@ -14,7 +14,7 @@ import (
 func TestReleaseFailover(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
-	r, s, subs := begin(t, Options{DataCenters: []string{"dc1", "dc2", "dc3"}}, func(r *Rig) { r.Nodes[1].Binary = old })
+	r, s, subs := begin(t, Options{SharedKey: true, DataCenters: []string{"dc1", "dc2", "dc3"}}, func(r *Rig) { r.Nodes[1].Binary = old })
 	for i, leader := range r.Nodes {
 		lead(r, s, leader, r.Nodes[(i+1)%len(r.Nodes)])
 		separateSites(r, 15*time.Millisecond)

@@ -34,7 +34,7 @@ func TestReleaseFleetRolls(t *testing.T) {
 func rollFleet(t *testing.T, old, current string, singlePort bool) {
 	const storageNodes, podNodes = 3, 4
 	sites := slices.Repeat([]string{"dc1", "dc2", "dc3"}, 3)[:storageNodes+podNodes]
-	r := New(t, Options{DataCenters: sites, SnapshotEntries: 500, Seed: newSeed()})
+	r := New(t, Options{SharedKey: true, DataCenters: sites, SnapshotEntries: 500, Seed: newSeed()})
 	for i, n := range r.Nodes {
 		n.Binary, n.SinglePort, n.NonVoting = old, singlePort, i >= storageNodes
 	}

@@ -6,7 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
-	"regexp"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,28 +16,21 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
 )
 
-// keyAlone gives all nodes a cluster key and no certificates.
-func keyAlone(t *testing.T, r *Rig) {
-	secure(t, r, t.TempDir())
-	for _, n := range r.Nodes {
-		n.Credentials.TLSDir = ""
-	}
-}
-
-// clearTextWatch counts how often a structure's ID, which heads each of its messages, passes the proxies.
+// clearTextWatch counts the pieces that pass the proxies, and those with a structure's ID, which heads each of its messages.
 type clearTextWatch struct {
-	structure atomic.Pointer[copycat.ID]
-	seen      atomic.Int64
+	structure     atomic.Pointer[copycat.ID]
+	all, readable atomic.Int64
 }
 
 func (w *clearTextWatch) tap(piece []byte) {
+	w.all.Add(1)
 	if id := w.structure.Load(); id != nil && bytes.Contains(piece, id[:]) {
-		w.seen.Add(1)
+		w.readable.Add(1)
 	}
 }
 
-// TestReleaseWithAKeyAlone rolls a cluster of 0.13 that has only a key to this build, back, and forward again, under
-// writes. Its traffic is in clear text exactly while a node of 0.13 runs, and plain_traffic says so.
+// TestReleaseWithAKeyAlone rolls a cluster of the last release that has only a key to this build, back, and forward
+// again, under writes. Its traffic is encrypted throughout.
 func TestReleaseWithAKeyAlone(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
@@ -45,12 +38,9 @@ func TestReleaseWithAKeyAlone(t *testing.T) {
 	t.Run("one port", func(t *testing.T) { rollWithAKeyAlone(t, old, true) })
 }
 
-var plainTrafficChange = regexp.MustCompile(`health condition (raised|cleared)".* kind=plain_traffic`)
-
 func rollWithAKeyAlone(t *testing.T, old string, singlePort bool) {
 	var watch clearTextWatch
-	r, s, subs := begin(t, Options{SnapshotEntries: 100, Tap: watch.tap}, func(r *Rig) {
-		keyAlone(t, r)
+	r, s, subs := begin(t, Options{SharedKey: true, SnapshotEntries: 100, Tap: watch.tap}, func(r *Rig) {
 		for _, n := range r.Nodes {
 			n.Binary, n.SinglePort = old, singlePort
 		}
@@ -70,18 +60,14 @@ func rollWithAKeyAlone(t *testing.T, old string, singlePort bool) {
 			r.More(20, rest...)
 			subs = append(rest, back(r, n, s))
 			r.AwaitAlive(3)
-
-			mixed := binary == old || n != r.Nodes[2]
-			if binary != old {
-				r.Wait(time.Minute, "plain_traffic to follow the nodes of 0.13", func() (bool, string) {
-					return isRaised(r.Nodes[0], plainTrafficChange) == mixed, fmt.Sprint("after the restart of node ", n.Number)
-				})
-			}
-			watch.seen.Store(0)
-			if r.More(50, subs...); (watch.seen.Load() > 0) != mixed {
-				t.Fatalf("after the restart of node %d, %d pieces are in clear text; a node of 0.13 runs: %t", n.Number, watch.seen.Load(), mixed)
+			r.More(50, subs...)
+			if strings.Contains(n.Log(), "kind=plain_traffic") {
+				t.Errorf("node %d reports plain_traffic", n.Number)
 			}
 		}
+	}
+	if all, readable := watch.all.Load(), watch.readable.Load(); all == 0 || readable > 0 {
+		t.Errorf("%d of %d pieces are in clear text", readable, all)
 	}
 	if after := members(r, s); !maps.Equal(after, before) {
 		t.Errorf("the upgrade replaced voters: %v, then %v", before, after)
@@ -89,7 +75,7 @@ func rollWithAKeyAlone(t *testing.T, old string, singlePort bool) {
 	finish(t, r)
 }
 
-// TestReleaseRelaysWithAKeyAlone cuts a link. Each mix of this build and 0.13 is at its ends and relays it.
+// TestReleaseRelaysWithAKeyAlone cuts a link. Each mix of this build and the last release is at its ends and relays it.
 func TestReleaseRelaysWithAKeyAlone(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
@@ -101,8 +87,7 @@ func TestReleaseRelaysWithAKeyAlone(t *testing.T) {
 		"this build everywhere": {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, s, subs := begin(t, Options{}, func(r *Rig) {
-				keyAlone(t, r)
+			r, s, subs := begin(t, Options{SharedKey: true}, func(r *Rig) {
 				for i, n := range r.Nodes {
 					n.Binary = binaries[i]
 				}

@@ -16,7 +16,7 @@ func TestReleaseUpgradeWithManyGroups(t *testing.T) {
 	old := releaseBinary(t, lastRelease)
 	t.Parallel()
 	const groups = 80
-	r := New(t, Options{Seed: newSeed()})
+	r := New(t, Options{SharedKey: true, Seed: newSeed()})
 	for _, n := range r.Nodes {
 		n.Binary = old
 	}

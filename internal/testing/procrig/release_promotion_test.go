@@ -17,7 +17,7 @@ func TestReleaseReturnsAfterAPromotion(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
 	t.Parallel()
-	r := New(t, Options{DataCenters: []string{"dc1", "dc1", "dc2", "dc2"}, Complaints: []string{"superseded"}, Seed: newSeed()})
+	r := New(t, Options{SharedKey: true, DataCenters: []string{"dc1", "dc1", "dc2", "dc2"}, Complaints: []string{"superseded"}, Seed: newSeed()})
 	u := &upgrade{t: t, rig: r}
 	primary, standby := r.Nodes[:2], r.Nodes[2:]
 	for _, n := range primary {

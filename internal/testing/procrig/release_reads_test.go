@@ -24,7 +24,7 @@ func TestReleaseReadsBesideAVoter(t *testing.T) {
 }
 
 func readBesideAVoter(t *testing.T, leading, old string) {
-	r := New(t, Options{DataCenters: []string{"dc1", "dc2", "dc3", "dc2", "dc3", "dc3"}, Seed: newSeed()})
+	r := New(t, Options{SharedKey: true, DataCenters: []string{"dc1", "dc2", "dc3", "dc2", "dc3", "dc3"}, Seed: newSeed()})
 	separateSites(r, 15*time.Millisecond)
 	voters, readers := r.Nodes[:3], r.Nodes[3:]
 	leader, oldVoter, newVoter := voters[0], voters[1], voters[2]

@@ -3,18 +3,13 @@
 package procrig
 
 import (
-	"crypto/rand"
-	"encoding/hex"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/node/creds/pki"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/netproxy"
@@ -42,8 +37,8 @@ func TestReleaseRelays(t *testing.T) {
 // relayWhileTheCARolls takes the binaries of the leader, of the other end, and of the relay.
 func relayWhileTheCARolls(t *testing.T, binaries [3]string) {
 	certs := t.TempDir()
-	r, s, subs := begin(t, Options{}, func(r *Rig) {
-		secure(t, r, certs)
+	r, s, subs := begin(t, Options{SharedKey: true}, func(r *Rig) {
+		certify(t, r, certs)
 		for i, n := range r.Nodes {
 			n.Binary = binaries[i]
 		}
@@ -103,19 +98,15 @@ func isRaised(n *Node, change *regexp.Regexp) bool {
 	return len(changes) > 0 && changes[len(changes)-1][1] == "raised"
 }
 
-// secure gives all nodes a cluster key, and certificates from a new CA in dir.
-func secure(t *testing.T, r *Rig, dir string) {
-	key, keyFile := make([]byte, 32), filepath.Join(t.TempDir(), "key")
-	_, err := rand.Read(key)
-	err = errors.Join(err, os.WriteFile(keyFile, []byte(hex.EncodeToString(key)), 0o600))
+// certify gives all nodes certificates from a new CA in dir.
+func certify(t *testing.T, r *Rig, dir string) {
 	var nodes []pki.Node
 	for _, n := range r.Nodes {
 		name := fmt.Sprint("node", n.Number)
 		nodes = append(nodes, pki.Node{Name: name, Hosts: []string{n.front.ip}})
-		n.Credentials = copycat.CredentialFiles{ClusterKey: keyFile, TLSDir: filepath.Join(dir, name)}
+		n.Credentials.TLSDir = filepath.Join(dir, name)
 	}
-	_, issueErr := pki.Issue(dir, nodes, time.Now(), time.Now().AddDate(1, 0, 0))
-	if err := errors.Join(err, issueErr); err != nil {
+	if _, err := pki.Issue(dir, nodes, time.Now(), time.Now().AddDate(1, 0, 0)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -26,7 +26,7 @@ func TestReleaseRollbackOfReplacedMachines(t *testing.T) {
 	long.Only(t)
 	old, level := releaseBinary(t, lastRelease), released.Last().Level
 	t.Parallel()
-	r := New(t, Options{DataCenters: []string{"dc1", "dc2", "dc3", "dc1", "dc2", "dc3"}, Seed: newSeed()})
+	r := New(t, Options{SharedKey: true, DataCenters: []string{"dc1", "dc2", "dc3", "dc1", "dc2", "dc3"}, Seed: newSeed()})
 	u := &upgrade{t: t, rig: r}
 	retired, nodes := r.Nodes[:3], r.Nodes[3:]
 	for _, n := range retired {

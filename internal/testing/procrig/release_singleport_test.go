@@ -14,7 +14,7 @@ import (
 func TestReleaseBesideSinglePorts(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
-	r, s, subs := begin(t, Options{SnapshotEntries: 100}, func(r *Rig) {
+	r, s, subs := begin(t, Options{SharedKey: true, SnapshotEntries: 100}, func(r *Rig) {
 		for _, n := range r.Nodes {
 			n.Binary = old
 		}

@@ -15,7 +15,7 @@ import (
 func TestReleaseOpensReusedSegments(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
-	r, s, subs := begin(t, Options{SnapshotEntries: 300, Size: 64 << 10, Direct: true})
+	r, s, subs := begin(t, Options{SharedKey: true, SnapshotEntries: 300, Size: 64 << 10, Direct: true})
 	before := members(r, s)
 	n := r.Others(r.Leader(s))[0]
 	seen := map[string]bool{}

@@ -18,13 +18,13 @@ import (
 )
 
 // TestReleaseStructures uses every ready-made structure from each node, at each stage of an upgrade from
-// the last release. The program uses nothing new, so the whole cluster is then rolled back while
-// the upgrade is open. Snapshots are frequent, so the versions load each other's, and compare their digests.
+// the last release. The program uses nothing new, so the whole cluster is then rolled back.
+// Snapshots are frequent, so the versions load each other's, and compare their digests.
 func TestReleaseStructures(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
 	t.Parallel()
-	u := &upgrade{t: t, rig: New(t, Options{SnapshotEntries: 10, Seed: newSeed()})}
+	u := &upgrade{t: t, rig: New(t, Options{SharedKey: true, SnapshotEntries: 10, Seed: newSeed()})}
 	nodes := u.rig.Nodes
 	for _, n := range nodes {
 		n.Binary = old

@@ -30,7 +30,7 @@ func TestReleaseTakesASnapshotOnRequest(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
 	t.Parallel()
-	r := New(t, Options{SnapshotEntries: 100_000, Seed: newSeed()})
+	r := New(t, Options{SharedKey: true, SnapshotEntries: 100_000, Seed: newSeed()})
 	leader, follower, upgraded := r.Nodes[0], r.Nodes[1], r.Nodes[2]
 	leader.Binary, follower.Binary = old, old
 	r.StartAll()

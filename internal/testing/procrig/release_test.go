@@ -21,7 +21,7 @@ import (
 func TestReleaseRollingUpgrade(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
-	r, s, subs := begin(t, Options{SnapshotEntries: 100}, func(r *Rig) {
+	r, s, subs := begin(t, Options{SharedKey: true, SnapshotEntries: 100}, func(r *Rig) {
 		for _, n := range r.Nodes {
 			n.Binary = old
 		}
@@ -71,7 +71,7 @@ func TestReleaseSnapshotTransfer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			requireRelease(t)
 			t.Parallel()
-			r := New(t, Options{SnapshotEntries: 100, Padding: 600 << 10, Seed: newSeed()})
+			r := New(t, Options{SharedKey: true, SnapshotEntries: 100, Padding: 600 << 10, Seed: newSeed()})
 			cluster, joiner := r.Nodes[:2], r.Nodes[2]
 			s := r.Structure()
 			var subs []*Subscription

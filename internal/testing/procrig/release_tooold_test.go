@@ -40,7 +40,7 @@ func clusterOf(n *Node) string {
 func TestTooOldReleaseIsRefused(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, tooOld)
-	r, s, subs := begin(t, Options{Complaints: []string{"health condition raised"}}, func(r *Rig) {
+	r, s, subs := begin(t, Options{SharedKey: true, Complaints: []string{"health condition raised"}}, func(r *Rig) {
 		for _, n := range r.Nodes {
 			n.Binary = old
 		}
@@ -79,7 +79,7 @@ func TestTooOldReleaseGetsNoSecondCluster(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, tooOld)
 	t.Parallel()
-	r := New(t, Options{DataCenters: []string{"dc1", "dc1"}, Complaints: []string{"health condition raised"}, Seed: newSeed()})
+	r := New(t, Options{SharedKey: true, DataCenters: []string{"dc1", "dc1"}, Complaints: []string{"health condition raised"}, Seed: newSeed()})
 	member, empty := r.Nodes[0], r.Nodes[1]
 	member.Binary, empty.Bootstrap = old, true
 	r.StartAll()
@@ -93,7 +93,7 @@ func TestTooOldReleaseBlocksAPromotion(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, tooOld)
 	t.Parallel()
-	r := New(t, Options{DataCenters: []string{"dc1", "dc2"}, Complaints: []string{"health condition raised"}, Seed: newSeed()})
+	r := New(t, Options{SharedKey: true, DataCenters: []string{"dc1", "dc2"}, Complaints: []string{"health condition raised"}, Seed: newSeed()})
 	u := &upgrade{t: t, rig: r}
 	primary, standby := r.Nodes[0], r.Nodes[1]
 	primary.Binary, standby.Binary = old, old

@@ -28,7 +28,7 @@ func TestReleaseAcrossAWAN(t *testing.T) {
 func acrossAWAN(t *testing.T, leading, other string) {
 	const change, bulk, oneWay = 16 << 10, 128, 15 * time.Millisecond
 	r := New(t, Options{
-		DataCenters: []string{"dc1", "dc2", "dc3", "dc1", "dc2", "dc3"}, SnapshotEntries: 100_000, Size: change, Seed: newSeed(),
+		SharedKey: true, DataCenters: []string{"dc1", "dc2", "dc3", "dc1", "dc2", "dc3"}, SnapshotEntries: 100_000, Size: change, Seed: newSeed(),
 	})
 	separateSites(r, oneWay)
 	voters, joiners := r.Nodes[:3], r.Nodes[3:]

@@ -3,6 +3,7 @@ package procrig
 import (
 	"context"
 	"crypto/rand"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	mrand "math/rand/v2"
@@ -44,6 +45,8 @@ type Options struct {
 	// Direct connects the nodes without the proxies, so Rig.Net has no effect. A killed node then refuses
 	// connections, as in production, which speeds up elections.
 	Direct bool
+	// SharedKey gives all nodes one cluster key. Nodes of different releases need it, because their defaults differ.
+	SharedKey bool
 	// Link is how all links behave without a fault.
 	Link netproxy.Link
 	// Tap sees the TCP traffic between the nodes. See netproxy.Config.
@@ -134,7 +137,23 @@ func New(t testing.TB, opt Options) *Rig {
 		}
 	}
 	r.Net.SetAll(opt.Link)
+	if opt.SharedKey {
+		r.shareKey()
+	}
 	return r
+}
+
+// shareKey gives all nodes a new cluster key.
+func (r *Rig) shareKey() {
+	r.t.Helper()
+	key, file := make([]byte, 32), filepath.Join(r.dir, "cluster.key")
+	_, err := rand.Read(key)
+	if err := errors.Join(err, os.WriteFile(file, []byte(hex.EncodeToString(key)), 0o600)); err != nil {
+		r.t.Fatal(err)
+	}
+	for _, n := range r.Nodes {
+		n.Credentials.ClusterKey = file
+	}
 }
 
 // portAttempts: a port that is free for TCP may be taken for UDP.

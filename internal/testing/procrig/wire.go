@@ -34,7 +34,7 @@ type startRequest struct {
 	NonVoting       bool                    `json:",omitempty"`
 	Credentials     copycat.CredentialFiles `json:",omitzero"`
 	SinglePort      bool                    `json:",omitempty"`
-	SecurityMode    string                  `json:",omitempty"` // release 0.13 lacks it
+	SecurityMode    string                  `json:",omitempty"`
 	Bootstrap       bool                    `json:",omitempty"` // likewise
 	JoinTimeout     string
 	ReplaceAfter    string // empty: the default

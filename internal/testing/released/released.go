@@ -41,5 +41,11 @@ func Since(number string) []Release {
 	return All[slices.IndexFunc(All, func(r Release) bool { return r.Number == number }):]
 }
 
+// Between returns the releases from first to last. Both numbers must be in All.
+func Between(first, last string) []Release {
+	since := Since(first)
+	return since[:len(since)-len(Since(last))+1]
+}
+
 // Commit returns the commit of a release. The number must be in All.
 func Commit(number string) string { return Since(number)[0].Commit }

@@ -5,6 +5,7 @@
 //
 // "stream" has an empty snapshot, and changes after it. "polled" has no snapshot, because its only subscriber with
 // state fails to answer the poll. The process exits without a shutdown, while that poll is open.
+// Only releases that poll have "polled", and need the build tag polling.
 package main
 
 import (
@@ -37,23 +38,26 @@ func main() {
 		CopyCatDataDir: os.Args[1], Hostname: "127.0.0.1", DataCenter: "Berlin", SnapshotEntries: snapshotEntries, Profile: copycat.Local,
 	})
 	check(err)
-	stream, polled := open(ctx, cc, "stream"), open(ctx, cc, "polled")
 
+	stream := open(ctx, cc, "stream")
 	stream.write(ctx, snapshotEntries)
 	await(ctx, "the empty snapshot", func() bool { return stream.snapshot() > 0 })
 	stream.write(ctx, 3)
+	written := map[string]contents{stream.name: {stream.snapshot(), stream.changes}}
+	if polls {
+		written["polled"] = leavePollOpen(ctx, open(ctx, cc, "polled"))
+	}
+	check(json.NewEncoder(os.Stdout).Encode(written))
+}
 
+func leavePollOpen(ctx context.Context, polled *structure) contents {
 	polled.subscribe(ctx, func() ([]byte, error) { return nil, errors.New("the state cannot be encoded") })
 	polled.write(ctx, snapshotEntries)
 	// Each of the two empty providers answers a request of its own, and then the poll.
 	await(ctx, "the poll", func() bool { return polled.emptyResults.Load() >= 4 })
 	time.Sleep(time.Second) // no API shows when the answers have committed; a test checks that the fixture has one
 	polled.write(ctx, 3)
-
-	check(json.NewEncoder(os.Stdout).Encode(map[string]contents{
-		stream.name: {stream.snapshot(), stream.changes},
-		polled.name: {polled.snapshot(), polled.changes},
-	}))
+	return contents{polled.snapshot(), polled.changes}
 }
 
 type structure struct {
@@ -67,10 +71,10 @@ type structure struct {
 // open creates a structure with two subscribers that have no state.
 func open(ctx context.Context, cc copycat.CopyCat, name string) *structure {
 	s := &structure{cc: cc, name: name}
-	nothing := func() ([]byte, error) {
+	nothing := allowEmpty(func() ([]byte, error) {
 		s.emptyResults.Add(1)
 		return nil, nil
-	}
+	})
 	s.writer = s.subscribe(ctx, nothing)
 	s.subscribe(ctx, nothing)
 	s.emptyResults.Store(0) // the base is no snapshot
