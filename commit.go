@@ -89,6 +89,9 @@ type TimerHandler interface {
 //
 // Restore is still needed, for a copy that is new or older than its node's newest snapshot. It must erase
 // the stored position before it changes any data, or atomically with that.
+//
+// After it has resumed, a snapshot of up to 4 KiB is refused until a later one differs, because it could be the
+// constant of a program that ignores the changes. Implement [StateSizer] to have it accepted at once.
 type Durable interface {
 	CommitApplier
 

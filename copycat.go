@@ -113,6 +113,7 @@ func ParseID(s string) (*ID, error) {
 // An error or a panic reaches the error channel as [ErrProvider]. CopyCat asks for the base again every second, until
 // the structure has one. Inside a SnapshotConsumer call, that call returns the newest stored snapshot instead, and the
 // changes after that snapshot are delivered again. So return an error if your copy is incomplete.
+// After an error at the start, the first result of up to 4 KiB counts as the one before any delivery, and is refused.
 //
 // A provider that blocks stalls only its own subscription, which reports [ErrProviderSlow] after 30 s.
 type SnapshotProvider func() ([]byte, error)

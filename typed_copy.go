@@ -27,9 +27,22 @@ type typedCopy[S, C, R any] struct {
 	// The shapes are nil unless the codec is JSON.
 	stateShape, changeShape *roundtrip.Shape
 	roundtrip.Losses
+	discarded roundtrip.Losses // takes the losses instead, with DiscardUnknown
 }
 
-var _ ability.Dropper = (*typedCopy[int, int, int])(nil)
+var (
+	_ ability.Dropper   = (*typedCopy[int, int, int])(nil)
+	_ ability.Discarder = (*typedCopy[int, int, int])(nil)
+)
+
+func (m *typedCopy[S, C, R]) losses() *roundtrip.Losses {
+	if m.spec.DiscardUnknown {
+		return &m.discarded
+	}
+	return &m.Losses
+}
+
+func (m *typedCopy[S, C, R]) HasDiscarded() bool { return m.discarded.Dropped() != nil }
 
 func newTypedCopy[S, C, R any](spec TypedMachine[S, C, R]) *typedCopy[S, C, R] {
 	if spec.Initial == nil {
@@ -88,9 +101,7 @@ func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 			c.Position = raftgroup.ChangePosition(call, uint32(i+1))
 		}
 		change, err := m.decode(data)
-		if !m.spec.DiscardUnknown {
-			m.NoteChange(c.First, data, m.changeShape, err)
-		}
+		m.losses().NoteChange(c.First, data, m.changeShape, err)
 		r := typedResult[R]{err: err}
 		if err == nil {
 			r.value, r.err = m.spec.Apply(&m.state, change, c), m.CheckComplete()
@@ -177,9 +188,7 @@ func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.state, m.initial = state, initial
-	if !m.spec.DiscardUnknown {
-		m.NoteState(encoded, m.stateShape)
-	}
+	m.losses().NoteState(encoded, m.stateShape)
 	return nil
 }
 

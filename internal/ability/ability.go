@@ -59,6 +59,9 @@ type ChannelHandle interface {
 // since its last Restore began, without any values. It returns nil if there was none.
 type Dropper interface{ Dropped() error }
 
+// Discarder is a Dropper that may drop data on purpose, which Dropped does not report. HasDiscarded reports whether it has.
+type Discarder interface{ HasDiscarded() bool }
+
 // TypedHeader begins the snapshots of a TypedMachine, which is the only Dropper. It tells them from those of other
 // subscribers, and a state that encodes to no bytes from no state at all.
 const TypedHeader = "typed/1\n"

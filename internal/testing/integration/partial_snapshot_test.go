@@ -233,6 +233,10 @@ type storedFollower struct {
 
 func (f *storedFollower) AppliedPosition() (copycat.Position, error) { return f.position, nil }
 
+func (*storedFollower) SavePosition(copycat.Position) error { return nil }
+
+func (*storedFollower) ApplyCommit(copycat.Commit, [][]byte) []any { return nil }
+
 func (*storedFollower) Capture() (func(io.Writer) error, error) {
 	return func(w io.Writer) error { _, err := fmt.Fprint(w, time.Now()); return err }, nil
 }

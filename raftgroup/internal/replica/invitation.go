@@ -18,8 +18,8 @@ import (
 	"github.com/copycat-replication/copycat/snapshot"
 )
 
-// This file is a replica's side of package takesnapshot. Only the caller's repeated RPCs drive an invitation. No tick
-// does, so nothing is proposed once the caller has gone, and the group can quiesce.
+// This file is a replica's side of package takesnapshot. Only the caller's repeated RPCs drive its invitation. No tick
+// does, so nothing is proposed once the caller has gone, and the group can quiesce. See also claim.go.
 
 // stallLimit is how long an invited subscriber may neither take changes nor work on a snapshot.
 const stallLimit = 10 * time.Second
@@ -90,7 +90,7 @@ func (q takeSnapshotQuery) invite(g *Replica, resp *grouppb.TakeSnapshotResponse
 	case g.state.Digests.IsOutvoted(q.Session) || g.state.NeedsWitness(q.Session):
 		resp.Refusal = errUnconfirmed.Error()
 	case sub != nil && !sub.finished:
-		resp.Refusal, err = sub.invite(g, q.After)
+		resp.Refusal, err = sub.invite(g, q.After, sub.port.Invite)
 	case !g.isPublishing(q.Session):
 		resp.Refusal, resp.Ended = "its subscription has ended", true
 	}
@@ -120,9 +120,9 @@ type invitation struct {
 //
 // An invitation that was opened before that index belongs to an earlier call. Its snapshot may still suffice, so it
 // runs to its end first. But its refusal says nothing about the subscriber now, so a new invitation follows it.
-func (s *Session) invite(g *Replica, after uint64) (refusal string, _ error) {
+func (s *Session) invite(g *Replica, after uint64, open func(uint64, time.Time) *subscription.Invitation) (refusal string, _ error) {
 	if s.invitation == nil || s.invitation.isSpent(g, s.prop.Session, after) {
-		s.invitation = &invitation{Invitation: s.port.Invite(g.state.Index, g.now), after: g.state.Index, progressAt: g.now}
+		s.invitation = &invitation{Invitation: open(g.state.Index, g.now), after: g.state.Index, progressAt: g.now}
 	}
 	inv := s.invitation
 	inv.Renew(g.now)

@@ -44,6 +44,7 @@ type Session struct {
 	basing           retry.Backoff // of the base
 	refusing         retry.Backoff // of the refusal of a snapshot
 	invitation       *invitation   // the last one; nil: there was none
+	claims           uint8         // snapshots after which it has invited itself again
 }
 
 // NewSession creates a subscription that is not attached, and that nothing serves yet.
@@ -86,7 +87,7 @@ func (s *Session) isIdle(st *grouplog.State) bool {
 	case s.finished:
 		return true
 	}
-	return s.prop.Session != 0 && st.BaseSet && !s.baseReady && s.keys.IsIdle(st)
+	return s.prop.Session != 0 && st.BaseSet && !s.baseReady && s.keys.IsIdle(st) && !s.mustClaim()
 }
 
 // checkLife is not nil if a group is of another life of the structure than the

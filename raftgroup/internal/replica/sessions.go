@@ -341,6 +341,7 @@ func (ss *sessions) tickSessions(g *Replica) {
 		sub.expireLostLease(g)
 		sub.voteDigests(g)
 		sub.refuseSnapshot(g)
+		sub.claimKind(g)
 		if sub.baseReady && !g.state.BaseSet && sub.keys.MayProposeData(g.state) && g.health.MayProposeBase(len(sub.base), maxBatchBytes) && sub.prop.Session != 0 && sub.basing.IsDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
 			sub.basing.Tried(g.now)
 			if err := sub.proposeBase(g); err != nil {

@@ -93,6 +93,8 @@ func (dl *delivery) askProvider() (data []byte, err error, ok bool) { //nolint:r
 func (dl *delivery) noteProviderAnswer(data []byte, err error) {
 	if err == nil {
 		dl.evidence.noteInitial(data)
+	} else {
+		dl.evidence.noteNoInitial()
 	}
 	dl.holdsState.Store(err != nil || len(data) > 0)
 	dl.providerAsked.Store(true)

@@ -15,9 +15,18 @@ import (
 // than the whole state is refused, however long the log grows. A program that only writes returns the same bytes before
 // and after all changes, and a program that follows a ready-made structure returns bytes that the structure cannot load.
 
+const declareState = "wrap the provider in copycat.AllowEmpty, or give the state machine a StateSize method"
+
+// maxStubBytes bounds the literal or the empty state that a program returns if it ignores the changes. Only the rule for
+// a subscriber without a result at its start needs it, so that a database does not wait for its second snapshot.
+const maxStubBytes = 4 << 10
+
 var (
-	errUnchanged = fmt.Errorf("%w: it is empty, or the same as before any change was delivered; if the state can really be like that, "+
-		"wrap the provider in copycat.AllowEmpty, or give the state machine a StateSize method", fault.ErrPartialSnapshot)
+	errUnchanged = fmt.Errorf("%w: it is empty, or the same as before any change was delivered; "+
+		"a loop that clears its copy before it calls the SnapshotConsumer must clear it afterwards; "+
+		"if the state can really be like that, "+declareState, fault.ErrPartialSnapshot)
+	errOnlyResult = fmt.Errorf("%w: it is the only result of a Durable that has resumed, or of a provider that failed at the start, "+
+		"and the next one is accepted if it differs; if it is the whole state, "+declareState, fault.ErrPartialSnapshot)
 	errOtherKind = fmt.Errorf("%w: the structure is a ready-made one, a TypedMachine or a hashiraft FSM, and the subscriber is of another kind; "+
 		"run a program that opens it as its own kind", fault.ErrPartialSnapshot)
 )
@@ -65,17 +74,29 @@ func (f *fingerprint) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// firstResult says when a subscriber has returned the result with which the later ones are compared.
+type firstResult uint8
+
+const (
+	firstAtStart firstResult = iota // before any delivery
+	firstAwaited                    // not yet: its provider has failed at the start, or it has resumed
+	firstLate                       // for a snapshot
+)
+
 // stateEvidence decides whether a subscriber's snapshots hold the whole state. It is safe for concurrent use.
 type stateEvidence struct {
 	checksKind bool // the state machine stops by itself on a snapshot of another kind
 
+	claim kindClaim
+
 	mu         sync.Mutex
 	keepsState bool        // the subscriber has declared or shown that, so any result is its true state
-	initial    fingerprint // of its result before any delivery
-	ownKind    stateKind   // of that result
-	storedKind stateKind   // of the structure's base or snapshot
-	refusal    error       // of its last result; nil if that was accepted
-	refusedAt  uint64      // the number of commits in that result
+	first      fingerprint // of its first result
+	origin     firstResult
+	ownKind    stateKind // of that result
+	storedKind stateKind // of the structure's base or snapshot
+	refusal    error     // of its last result; nil if that was accepted
+	refusedAt  uint64    // the number of commits in that result
 }
 
 // isTrusted reports whether any result of the subscriber is its true state.
@@ -91,7 +112,14 @@ func (e *stateEvidence) noteInitial(data []byte) {
 	_, _ = initial.Write(data)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.initial, e.ownKind = initial, kindOf(data)
+	e.first, e.origin, e.ownKind = initial, firstAtStart, kindOf(data)
+}
+
+// noteNoInitial says that there is no result from before any delivery. The first snapshot takes its place.
+func (e *stateEvidence) noteNoInitial() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.origin = firstAwaited
 }
 
 // noteStored takes the first kindBytes of the structure's base or snapshot.
@@ -99,6 +127,7 @@ func (e *stateEvidence) noteStored(head []byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.storedKind = kindOf(head)
+	e.claim.unmarked.Store(e.storedKind == programsOwn)
 }
 
 // checkKind refuses a subscriber whose snapshots the structure's other subscribers could not load.
@@ -111,8 +140,11 @@ func (e *stateEvidence) checkKind() error {
 	return errOtherKind
 }
 
+// refusedResult carries the cause of a refusal through the store, apart from the errors of the disk and the program.
+type refusedResult struct{ error }
+
 // judging wraps the function that writes the subscriber's state after so many commits. The wrapper fails with
-// errUnchanged if the result is refused.
+// a refusedResult if the result is refused.
 func (e *stateEvidence) judging(commits uint64, write func(io.Writer) error) func(io.Writer) error {
 	if e.isTrusted() {
 		return write
@@ -124,8 +156,14 @@ func (e *stateEvidence) judging(commits uint64, write func(io.Writer) error) fun
 		}
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		if result.size == 0 || result == e.initial {
-			return errUnchanged
+		if e.origin == firstAwaited && result.size <= maxStubBytes {
+			e.first, e.origin = result, firstLate
+		}
+		switch {
+		case result.size == 0, result == e.first && e.origin == firstAtStart:
+			return refusedResult{errUnchanged}
+		case result == e.first:
+			return refusedResult{errOnlyResult}
 		}
 		e.keepsState, e.refusal = commits > 0, nil
 		return nil

@@ -2,6 +2,7 @@ package subscription
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
@@ -35,6 +36,9 @@ func TestVerdictOnAProvidersResults(t *testing.T) {
 		"the same length":          {initial: "0", results: []result{{"1", 1, nil}}},
 		"the base is no evidence":  {initial: "{}", results: []result{{"{base}", 0, nil}, {"{}", 1, errUnchanged}}},
 		"no result at the start":   {initial: "{}", initialErr: errors.New("not loaded"), results: []result{{"", 1, errUnchanged}, {"{}", 2, nil}}},
+		"a stub that failed":       {initialErr: errors.New("not loaded"), results: []result{{"{}", 1, errOnlyResult}, {"", 2, errUnchanged}, {"{}", 3, errOnlyResult}}},
+		"a copy that failed":       {initialErr: errors.New("not loaded"), results: []result{{"{a}", 1, errOnlyResult}, {"{b}", 2, nil}, {"{a}", 3, nil}}},
+		"too large for a stub":     {initialErr: errors.New("not loaded"), results: []result{{strings.Repeat("a", maxStubBytes+1), 1, nil}}},
 		"AllowEmpty":               {initial: "{}", allowEmpty: true, results: []result{{"{}", 1, nil}, {"", 2, nil}}},
 		"follows a ready-made map": {initial: "0", stored: mapSnapshot, results: []result{{"7", 7, errOtherKind}, {mapSnapshot, 8, errOtherKind}}},
 		"follows an FSM":           {stored: fsmSnapshot, allowEmpty: true, results: []result{{"", 1, errOtherKind}}},
@@ -127,6 +131,17 @@ func TestKindOf(t *testing.T) {
 	} {
 		if got := kindOf([]byte(head)); got != want {
 			t.Errorf("%q is of kind %q, want %q", head, got, want)
+		}
+	}
+}
+
+// TakeSnapshot cuts a long refusal, which must not lose its remedy.
+func TestRefusalsNameTheirRemedies(t *testing.T) {
+	for cause, remedy := range map[error]string{errUnchanged: "clears its copy before it calls", errOnlyResult: "accepted if it differs"} {
+		inv := new(Invitation)
+		inv.Refuse(cause)
+		if text := inv.status.Refusal; !strings.Contains(text, remedy) || !strings.HasSuffix(text, declareState) {
+			t.Errorf("the refusal is %q", text)
 		}
 	}
 }

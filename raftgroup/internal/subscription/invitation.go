@@ -39,7 +39,8 @@ type InvitationStatus struct {
 // The entry alone asks for nothing. It is served only while the invitation is open, and that needs a caller who keeps
 // renewing it. So a subscriber that stalls and continues after the caller has given up produces no snapshot.
 type Invitation struct {
-	after uint64 // the entry must follow this index
+	after   uint64 // the entry must follow this index
+	isClaim bool   // it comes from InviteClaim
 
 	mu     sync.Mutex
 	until  time.Time
@@ -48,7 +49,11 @@ type Invitation struct {
 
 // Invite replaces the subscription's invitation by one for an entry after an index.
 func (p Port) Invite(after uint64, now time.Time) *Invitation {
-	inv := &Invitation{after: after, until: now.Add(invitationLease)}
+	return p.open(&Invitation{after: after}, now)
+}
+
+func (p Port) open(inv *Invitation, now time.Time) *Invitation {
+	inv.until = now.Add(invitationLease)
 	p.s.delivery.invitation.Store(inv)
 	return inv
 }
@@ -116,7 +121,7 @@ func (m *machine) acceptInvitation(r *rendezvous) bool {
 	switch dropped := m.obstacles.incomplete.Load(); {
 	case m.broken != nil:
 		r.invitation.Refuse(errBroken)
-	case m.writing.Load():
+	case m.writing.Load(), r.invitation.isClaim && !m.evidence.claim.isDue():
 		r.invitation.lapse()
 	case dropped != nil:
 		r.invitation.Refuse(errors.New("its copy is incomplete: " + (*dropped).Error()))

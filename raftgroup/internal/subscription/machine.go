@@ -121,6 +121,7 @@ func (m *machine) apply(d *deliverer) {
 	}
 	clear(changes)
 	m.noteDropped(false)
+	m.noteDecoded()
 	m.publishDeadline(d.cursor.State)
 	if m.broken == nil {
 		m.progress.advance(d.index(), &d.readyFrom, results)

@@ -53,6 +53,7 @@ func (s *Subscription) ResumeAt(p api.Position) {
 	}
 	s.machine.resume = resumption{stored: position.PartsOf(p), skipping: true}
 	s.machine.progress.reached.raise(position.PartsOf(p))
+	s.evidence.noteNoInitial()
 	s.delivery.holdsState.Store(true)
 	s.delivery.providerAsked.Store(true)
 }

@@ -94,8 +94,8 @@ func (s snapshots) closeReader(r *snapshot.Reader) {
 // than the whole state is refused, which is no failure.
 func (s snapshots) storeSnapshot(g Source, r *rendezvous, write func(io.Writer) error, paced bool) error {
 	err := g.StoreSnapshot(r.state, r.maker, s.encrypting(r.state, s.evidence.judging(r.state.Commits, write)), paced)
-	if errors.Is(err, errUnchanged) {
-		s.refusePartial(r, errUnchanged)
+	if refused, ok := errors.AsType[refusedResult](err); ok {
+		s.refusePartial(r, refused.error)
 		return nil
 	}
 	return err
