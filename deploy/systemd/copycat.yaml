@@ -10,8 +10,8 @@ peers: [10.1.0.1, 10.2.0.1, 10.3.0.1]
 bootstrap-expect: 3
 # The same on all nodes. copycat keygen creates it.
 cluster-key-file: /etc/copycat/cluster.key
-# The status page, metrics and probes have no login.
-http: 127.0.0.1:8080
+# The status page, metrics and probes. They have no login, so every user of this machine can read them.
+#http: 127.0.0.1:8080
 # A continuous archive, the same on all nodes. Put the AWS_ variables into /etc/copycat/archive.env.
 # For a shared directory, also add it to ReadWritePaths= in the unit. It must support hard links, and
 # the user copycat must have the same UID on all machines.

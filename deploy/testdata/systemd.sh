@@ -5,6 +5,8 @@ for i in 1 2 3; do
 	cp cluster.key volumes/etc$i
 	sed "s/^host: .*/host: 10.$i.0.1/" "$DEPLOY/systemd/copycat.yaml" >volumes/etc$i/copycat.yaml
 done
+# Only the first machine switches the metrics on.
+sed -i 's/^#http:/http:/' volumes/etc1/copycat.yaml
 start() {
 	on m$1 "etc$1:/etc/copycat:ro data$1:/var/lib/copycat" {{field "systemd/copycat.service" "ExecStart="}} 2> >(tee -a log$1 >&2) &
 }
@@ -21,6 +23,8 @@ start 2
 start 3
 await has_metric 'copycat_nodes_alive 3' metrics
 await copycat wait volumes/data1
+await copycat wait volumes/data2
+if on m2 "" curl -s 127.0.0.1:8080/; then exit 1; fi
 
 {{/* The shell's kill stands in for /bin/kill, which not every test machine has. */}}
 {{field "systemd/copycat.service" "ExecReload=/bin/"}}
