@@ -98,13 +98,14 @@ type Config struct {
 	// PeersToContact are gossip addresses (host:port) of other nodes; one that
 	// answers is enough. An element may hold several, separated by spaces, commas
 	// or semicolons. A scheme is ignored, and a missing port is this node's advertised gossip port (12983 if that is 0,
-	// or 11983 with SinglePort). A node without peers (empty elements are none) starts a new cluster, unless its
-	// data directory knows one already. That the node itself is among them does no
-	// harm, but it is no answer either.
+	// or 11983 with SinglePort). That the node itself is among them does no harm, but it is no answer either.
+	//
+	// Give all nodes the same list. A node without peers (empty elements are none) and with an empty data directory
+	// starts a new cluster if it is on loopback. If other machines can reach it, it needs Bootstrap for that, and
+	// NewCopyCat otherwise returns ErrConfig, because the node may be a member that has lost its disk.
 	PeersToContact []string
-	// Bootstrap lets a node whose peers do not answer within JoinTimeout start
-	// a cluster. Set it on one node only: two that do so at the same time make
-	// two clusters, which refuse each other. BootstrapExpect is safer.
+	// Bootstrap lets a node start a cluster if it has no peers, or if they do not answer within JoinTimeout.
+	// Set it on one node only, and only for its first start: two clusters refuse each other. BootstrapExpect is safer.
 	Bootstrap bool
 	// BootstrapExpect is the number of voting nodes that found a cluster together. Give all nodes the same number and
 	// the same PeersToContact, and leave both in place. On an empty data directory, the node joins as soon as a peer
@@ -113,7 +114,7 @@ type Config struct {
 	// that if all peers are on loopback). Until then it waits, without a time limit, and logs for whom.
 	BootstrapExpect int
 	// JoinTimeout is how long NewCopyCat waits for a peer (and, before that, for
-	// Hostname to resolve), and a subscription for the creation of a structure. Default 30 s.
+	// Hostname to resolve, or with SinglePort for a peer to reach that name), and a subscription for the creation of a structure. Default 30 s.
 	JoinTimeout time.Duration
 	// AwaitOtherSite limits how long a node that restarts waits to learn whether the other of two data centers was
 	// promoted. By default a voting node does not vote until it knows, and NewCopyCat returns within 4 s: see [ResumeSite].
@@ -186,14 +187,14 @@ type Config struct {
 	// encrypts all traffic between them. "copycat keygen" writes one to a file, which LoadCredentials reads.
 	//
 	// A node needs a key, or Insecure, unless Hostname, BindAddress and Listener are all on loopback. Otherwise
-	// NewCopyCat returns ErrConfig. On loopback, a node without a key connects only with processes of its own user,
-	// where the system can tell: see SECURITY.md.
+	// NewCopyCat returns ErrConfig. On loopback, a node without a key uses the key of its user, which it creates in
+	// copycat/loopback.key below os.UserConfigDir. Where it cannot, only nodes of the same process can join it.
 	ClusterKey []byte
 	// OtherClusterKeys are accepted as well, from nodes that have one of them as their
 	// ClusterKey. So the key can be changed while the cluster runs:
 	// see docs/operations/security.md.
 	OtherClusterKeys [][]byte
-	// Insecure lets a node without a ClusterKey use any address, and admit any user. Anyone who reaches its ports
+	// Insecure lets a node without a ClusterKey use any address, and no key at all. Anyone who reaches its ports
 	// can then join, and read, change or delete all data. It has no effect on a node that has a key.
 	Insecure bool
 	// TLS, if set, adds certificates to the ClusterKey, which it does not replace: gossip needs

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/node/creds/userkey"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
@@ -33,6 +34,9 @@ type Cluster struct {
 // When it returns, all nodes know one another, so that a structure has three voters from the
 // beginning, if there are as many nodes. They are shut down when the test ends. A node that does not
 // start ends the test. To test faults, or in virtual time, use [Simulate].
+//
+// It writes nothing to the user's home directory. Other nodes of this process can join without a setting. To let
+// another process join, give all nodes a ClusterKey.
 func StartCluster(t testing.TB, nodes int, change ...func(*copycat.Config)) *Cluster {
 	t.Helper()
 	if virtual.InBubble() {
@@ -40,6 +44,7 @@ func StartCluster(t testing.TB, nodes int, change ...func(*copycat.Config)) *Clu
 	}
 	c := &Cluster{t: t, Nodes: make([]copycat.CopyCat, nodes)}
 	dir := t.TempDir()
+	t.Cleanup(userkey.Hold())
 	for i := range nodes {
 		name := fmt.Sprintf("dc%d", i+1)
 		cfg := copycat.DefaultConfig()
@@ -51,6 +56,9 @@ func StartCluster(t testing.TB, nodes int, change ...func(*copycat.Config)) *Clu
 		}
 		for _, f := range change {
 			f(cfg)
+		}
+		if len(cfg.PeersToContact) == 0 && cfg.BootstrapExpect == 0 && !cfg.NonVoting {
+			cfg.Bootstrap = true // a change may have taken the node off loopback
 		}
 		c.configs = append(c.configs, cfg)
 		c.Start(i)

@@ -42,6 +42,9 @@ func (g *Gossip) poll(ctx context.Context, b *ballot) (onLoopback bool) {
 					if err == nil && !p.cluster.IsZero() {
 						_, err = g.entrance(ctx, p, via)
 					}
+					if isKeyMismatch(err) {
+						g.conflicts.note(OtherKey, address.String(), err)
+					}
 					replies[i][j] = reply{address: address, peer: p, err: err}
 					if isAlias(via) {
 						replies[i][j].routed = via

@@ -20,6 +20,7 @@ import (
 	"github.com/copycat-replication/copycat/hashiraft"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
 
 const childDir, childPeers = "HASHIRAFT_CHILD_DIR", "HASHIRAFT_CHILD_PEERS"
@@ -29,7 +30,7 @@ func TestMain(m *testing.M) {
 		serve(dir, strings.Fields(os.Getenv(childPeers)))
 		return
 	}
-	m.Run()
+	os.Exit(testenv.Run(m))
 }
 
 // serve runs a node. It prints its address, and then answers each line of its input with one line.

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/internal/sys/sameuser"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
@@ -66,7 +65,7 @@ func asNobody(t *testing.T) (command func(args ...string) *exec.Cmd, dir string)
 	noError(t, os.Chown(program, nobody, nobody))
 	return func(args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(t.Context(), program, args...)
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), asCommand+"=1", "COPYCAT_PROFILE=local")
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), asCommand+"=1", "COPYCAT_PROFILE=local", "XDG_CONFIG_HOME="+filepath.Join(dir, "config"))
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 		_, err := cmd.StdinPipe()
 		noError(t, err)
@@ -90,9 +89,6 @@ func serveAs(t *testing.T, cmd *exec.Cmd) {
 func TestAnotherUserJoinsOnlyOnPurpose(t *testing.T) {
 	long.Medium(t)
 	t.Parallel()
-	if _, known := sameuser.Current(); !known {
-		t.Skip("this kernel does not tell who owns a socket")
-	}
 	nobody, _ := asNobody(t)
 	join := func(dir string, c copycat.Config, flags ...string) *exec.Cmd {
 		c.CopyCatDataDir, c.Profile = t.TempDir(), copycat.Local
@@ -103,7 +99,8 @@ func TestAnotherUserJoinsOnlyOnPurpose(t *testing.T) {
 		cmd  *exec.Cmd
 		want string
 	}{
-		"the dialer refuses":    {join("a", copycat.Config{Insecure: true}, "-join-timeout", "1s"), "another user"},
+		"the dialer refuses":    {join("a", copycat.Config{Insecure: true}, "-join-timeout", "1s"), "its user's key"},
+		"each has its own key":  {join("d", copycat.Config{}, "-join-timeout", "1s"), "different users"},
 		"the listener refuses":  {join("b", copycat.Config{}, "-join-timeout", "1s", "-insecure"), copycat.ErrNoCluster.Error()},
 		"a single port refuses": {join("c", copycat.Config{SinglePort: true}, "-join-timeout", "1s", "-insecure"), copycat.ErrNoCluster.Error()},
 	} {
@@ -118,9 +115,6 @@ func TestAnotherUserJoinsOnlyOnPurpose(t *testing.T) {
 func TestRemoteCommandOfAnotherUserNamesTheCause(t *testing.T) {
 	long.Medium(t)
 	t.Parallel()
-	if _, known := sameuser.Current(); !known {
-		t.Skip("this kernel does not tell who owns a socket")
-	}
 	nobody, dir := asNobody(t)
 	noError(t, nobody("certs", "certs", "a=127.0.0.1").Run())
 	certs := filepath.Join(dir, "certs", "a")

@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/operator"
 	"github.com/copycat-replication/copycat/internal/node/config/setting"
+	"github.com/copycat-replication/copycat/internal/node/creds/userkey"
 )
 
 var errQuorumMayLive = errors.New("a quorum may be alive, nothing was changed")
@@ -32,6 +33,14 @@ func probeKey(file string) ([]byte, error) {
 	return key, nil
 }
 
+// keys returns those that the peers may have. Without a given key, they are Insecure or use the user's key.
+func (q *question) keys() [][]byte {
+	if user, _ := userkey.Stored(); user != nil && q.key == nil { // without it, such a node is unidentified
+		return [][]byte{nil, user.Bytes}
+	}
+	return [][]byte{q.key}
+}
+
 func readKeyFile(file string) ([]byte, error) {
 	data, err := setting.ReadFile(file)
 	if err != nil {
@@ -49,7 +58,7 @@ func (q *question) checkRunning(ctx context.Context, p *recoveryPlan) error {
 	if p.witness != nil && p.witness.HasCatalog {
 		return errors.Join(locked, q.checkUnheard(p))
 	}
-	p.peers = slices.DeleteFunc(operator.FindPeers(ctx, p.reports, q.key), func(peer operator.Peer) bool {
+	p.peers = slices.DeleteFunc(operator.FindPeers(ctx, p.reports, q.keys()), func(peer operator.Peer) bool {
 		return locked != nil && peer.NodeID == p.reports[0].Identity.NodeID
 	})
 	return errors.Join(locked, q.checkPeers(p))

@@ -6,15 +6,18 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"net"
+	"net/netip"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
+	"github.com/copycat-replication/copycat/internal/node/creds/userkey"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/sys/errno"
 	"github.com/copycat-replication/copycat/internal/transport"
 )
 
@@ -31,20 +34,51 @@ func withRemote(ctx context.Context, flags *flag.FlagSet) context.Context {
 	load := sync.OnceValues(nodeconfig.RegisterCredentials(flags))
 	return nodestatus.WithRemote(ctx, func(ctx context.Context, address string) (net.Conn, error) {
 		credentials, err := load()
-		switch {
-		case err != nil:
+		if err != nil {
 			return nil, fmt.Errorf("%w: %w", errCredentials, err)
-		case credentials.TLS == nil && len(credentials.ClusterKey) == 0:
-			return nil, errAnonymous
 		}
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
 		conn, err := transport.DialOperator(ctx, address, credentials.TLS, credentials.ClusterKey)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", address, explainRefusal(err))
+		lacksKey := len(credentials.ClusterKey) == 0 && errors.Is(err, transport.ErrBadKey)
+		switch {
+		case err == nil:
+			return conn, nil
+		case lacksKey && isLoopback(ctx, address):
+			return dialAsUser(ctx, address, credentials.TLS)
+		case lacksKey && credentials.TLS == nil:
+			return nil, errAnonymous
 		}
-		return conn, nil
+		return nil, fmt.Errorf("%s: %w", address, explainRefusal(err))
 	})
+}
+
+func isLoopback(ctx context.Context, address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	found, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	return slices.ContainsFunc(found, netip.Addr.IsLoopback)
+}
+
+// dialAsUser connects with the user's key, which a node on loopback has unless it was given another.
+func dialAsUser(ctx context.Context, address string, certificates *tls.Config) (net.Conn, error) {
+	notThisUsers := fmt.Errorf("%w; -cluster-key-file must be the same as the node's, and a node without one admits only its own user", errAnonymous)
+	key, err := userkey.Stored()
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", errCredentials, err)
+	case key == nil:
+		return nil, notThisUsers
+	}
+	conn, err := transport.DialOperator(ctx, address, certificates, key.Bytes)
+	switch {
+	case err == nil:
+		return conn, nil
+	case errors.Is(err, transport.ErrBadKey):
+		return nil, notThisUsers
+	case certificates == nil && !errno.Is(err, syscall.ECONNREFUSED): // such as a status page, or a node with certificates
+		return nil, fmt.Errorf("%w (%s: %w)", errAnonymous, address, err)
+	}
+	return nil, fmt.Errorf("%s: %w", address, explainRefusal(err))
 }
 
 func explainRefusal(err error) error {
@@ -52,7 +86,7 @@ func explainRefusal(err error) error {
 	alert, _ := errors.AsType[*net.OpError](err)
 	switch {
 	case errors.Is(err, transport.ErrBadKey):
-		return fmt.Errorf("%w: %w; -cluster-key-file must be the same as the node's", errCredentials, err)
+		return fmt.Errorf("%w: %w; -cluster-key-file must be the same as the node's; omit it for a node on loopback if it has no key", errCredentials, err)
 	case rpc.IsOtherProtocol(err):
 	case errors.Is(err, transport.ErrKeyAlone):
 		return fmt.Errorf("%w: %w; give -tls-dir if the node has certificates; if it has no key or runs release 0.13, run the command on the node", errCredentials, err)
@@ -60,8 +94,6 @@ func explainRefusal(err error) error {
 		return fmt.Errorf("%w: %w; the node has certificates, so it must verify the one in -tls-dir", errCredentials, err)
 	case untrusted, alert != nil && alert.Op == "remote error":
 		return fmt.Errorf("%w: %w", errCredentials, err)
-	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET):
-		return fmt.Errorf("%w (the address must be the -port of a node with the same credentials; on loopback, a node without a key admits only its own user)", err)
 	}
 	return fmt.Errorf("%w (the address must be the -port of a node with the same credentials)", err)
 }

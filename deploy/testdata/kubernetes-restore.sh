@@ -3,7 +3,7 @@ mkdir volumes/secrets
 copycat keygen volumes/secrets/cluster.key
 
 machine old 10.0.2.1
-on old "" copycat serve -dir old -host 10.0.2.1 -cluster-key-file volumes/secrets/cluster.key &
+on old "" copycat serve -dir old -host 10.0.2.1 -bootstrap -cluster-key-file volumes/secrets/cluster.key &
 old=$!
 await copycat create old map orders
 copycat put old orders key value

@@ -23,6 +23,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
 
 var stateMiB = flag.Int("state-mib", 1024, "size of the state in TestRestartReadsOnlyTheLogTail")
@@ -32,7 +33,7 @@ const childDir = "DURABLE_TEST_CHILD_DIR"
 func TestMain(m *testing.M) {
 	dir := os.Getenv(childDir)
 	if dir == "" {
-		os.Exit(m.Run())
+		os.Exit(testenv.Run(m))
 	}
 	j, err := openJournal(filepath.Join(dir, "journal.db"))
 	if err == nil {

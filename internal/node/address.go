@@ -31,17 +31,16 @@ const (
 func (n *Node) findAddress() (string, error) {
 	c := n.config
 	needsNoBind := c.Listener != nil || c.BindAddress != ""
-	dialedByName := c.SinglePort && isName(c.Hostname) && c.Hostname != "localhost"
 	switch {
 	case c.Dial != nil && !isName(c.Hostname):
 		return c.Hostname, nil
 	case c.Dial != nil && needsNoBind:
 		return "", nil
-	case dialedByName && needsNoBind:
+	case n.isDialedByName() && needsNoBind:
 		ctx, cancel := context.WithTimeout(n.ctx, peerLookup)
 		defer cancel()
 		found, err := n.env.Lookup(ctx, c.Hostname) // only for claimID
-		if err != nil {
+		if n.unresolved = err; err != nil {
 			return "", nil
 		}
 		return n.preferredAddress(found), nil
@@ -51,6 +50,11 @@ func (n *Node) findAddress() (string, error) {
 		return "", fault.Config("Hostname %q does not resolve on this machine: %w", n.config.Hostname, err)
 	}
 	return own, n.checkReach(own)
+}
+
+// isDialedByName reports whether the other nodes look Hostname up for themselves.
+func (n *Node) isDialedByName() bool {
+	return n.config.SinglePort && isName(n.config.Hostname) && n.config.Hostname != "localhost"
 }
 
 // preferredAddress chooses among the addresses of Hostname: an IPv4 address, if there is one,

@@ -20,15 +20,20 @@ import (
 	"github.com/copycat-replication/copycat/security"
 )
 
-// openCredentials sets the node's credentials and its posture.
+// openCredentials sets the node's credentials and its posture. The user's key is always strict, but the data directory
+// does not record it: the node may start with any ClusterKey later, or with Insecure.
 func (n *Node) openCredentials(self datadir.Identity) error {
-	n.credentials = rotation.New(n.config)
 	var established security.Protection
 	n.posture, established = n.config.SecurityMode.Resolve(n.config.Credentials(), self.Established)
 	if err := n.config.CheckPosture(n.posture); err != nil {
 		return fault.Config("%w", err)
 	}
 	required, err := rotation.StillRequired(self, n.posture)
+	n.required = rotation.Required(n.posture)
+	if n.userKey != nil {
+		n.config.ClusterKey, n.posture.Key = n.userKey.Bytes, security.Required
+	}
+	n.credentials = rotation.New(n.config)
 	if err != nil || established == self.Established && self.Required != nil && slices.Equal(required, self.Required) {
 		return err
 	}
@@ -38,11 +43,10 @@ func (n *Node) openCredentials(self datadir.Identity) error {
 // recordRequired stores the strict protections once a peer has accepted them. Until then they may be a mistake,
 // which the operator must be able to take back.
 func (n *Node) recordRequired() {
-	required := rotation.Required(n.posture)
-	if slices.Equal(required, n.stores.Dir.Identity().Required) {
+	if slices.Equal(n.required, n.stores.Dir.Identity().Required) {
 		return
 	}
-	if err := n.stores.Dir.Change(func(i *datadir.Identity) { i.Required = required }); err != nil {
+	if err := n.stores.Dir.Change(func(i *datadir.Identity) { i.Required = n.required }); err != nil {
 		n.log.Debug("required protections not stored, will try again", "error", err)
 	}
 }

@@ -30,6 +30,9 @@ type Environment struct {
 	LogCacheBytes      int64  // see wal.Options.CacheBytes; 0: a share of the memory budget
 }
 
+// isSimulated reports whether the network is a test's own, which no other machine or user can reach.
+func (e *Environment) isSimulated() bool { return e.Network != nil }
+
 type environmentKey struct{}
 
 // WithEnvironment returns a context for Start, or for copycat.NewCopyCatContext, that carries env.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"github.com/copycat-replication/copycat/gossip"
@@ -25,6 +26,26 @@ func (n *Node) founding(self datadir.Identity) gossip.Founding {
 			return n.stores.Dir.Change(func(i *datadir.Identity) { i.Promise = promise })
 		},
 	}
+}
+
+// checkHasPeers refuses an empty directory to a node that other machines can reach, unless it has peers or is told to
+// found a cluster. It may be a member that has lost its disk. The directory stays empty, so a backup can be restored to it.
+func (n *Node) checkHasPeers(own string) error {
+	c := n.config
+	foundsUnasked := len(c.PeersToContact) == 0 && !c.Bootstrap && c.BootstrapExpect == 0 && !c.NonVoting
+	if !foundsUnasked || !c.IsExposed(own) || n.env.isSimulated() {
+		return nil
+	}
+	const remedy = "list all voting nodes in PeersToContact (-peers), and for a new cluster give their number as BootstrapExpect (-bootstrap-expect)"
+	stored, err := datadir.ReadIdentity(n.env.FS, c.CopyCatDataDir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), err == nil && stored.ClusterID == "":
+		return fault.Config("other machines can reach this node, and it has neither data nor peers, so it would found a second cluster if it has lost its disk: "+
+			"%s. To found a cluster with this node alone, set Bootstrap (-bootstrap) for its first start", remedy)
+	case err == nil:
+		n.log.Warn("the node has no peers, so it will not start if it loses its disk", "remedy", remedy)
+	}
+	return nil // opening the directory reports any other error
 }
 
 // foundOrJoin waits, without a time limit, until a peer has a cluster or this node is to found it.

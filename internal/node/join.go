@@ -107,11 +107,13 @@ func (n *Node) joinCluster() error {
 			cluster, err = n.askPeers()
 		}
 	}
-	switch {
+	switch refusal := n.userKeyRefusal(); {
 	case err == nil:
 		return n.adopt(cluster)
 	case !errors.Is(err, gossip.ErrNoCluster):
 		return err
+	case refusal != nil: // that peer may well be a member
+		return refusal
 	case n.config.Bootstrap:
 		n.log.Warn("no peer answered: starting a cluster, as Bootstrap says", "peers", n.config.PeersToContact)
 		return n.foundCluster(id.Cluster{})

@@ -44,13 +44,13 @@ func randomPortHint(c *nodeconfig.Config) *randomPortError {
 func (n *Node) awaitPeers(wait func() error) error {
 	hint := randomPortHint(n.config)
 	if hint == nil {
-		return wait()
+		return n.watchingUserKey(wait)
 	}
 	warning := time.AfterFunc(randomPortPatience, func() {
 		n.log.Warn("no cluster yet", "peers", n.config.PeersToContact, "hint", hint)
 	})
 	defer warning.Stop()
-	err := wait()
+	err := n.watchingUserKey(wait)
 	if interrupted := err != nil && n.ctx.Err() != nil; interrupted || errors.Is(err, gossip.ErrNoCluster) {
 		return fmt.Errorf("%w (%w)", err, hint)
 	}

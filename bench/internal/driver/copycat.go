@@ -150,7 +150,7 @@ func (s *settings) config(rack, dir string) (*copycat.Config, error) {
 	cfg := copycat.DefaultConfig()
 	cfg.Rack, cfg.CopyCatDataDir = rack, dir
 	cfg.SnapshotEntries, cfg.SnapshotBytes = cmp.Or(s.snapshotEntries, cfg.SnapshotEntries), cmp.Or(s.snapshotBytes, cfg.SnapshotBytes)
-	cfg.SinglePort = s.singlePort
+	cfg.SinglePort, cfg.Insecure = s.singlePort, true // without a key, the traffic is in clear text, as the peers' is
 	if s.logLevel != "" {
 		var least slog.Level
 		if err := least.UnmarshalText([]byte(s.logLevel)); err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"reflect"
 	"slices"
 
 	"github.com/copycat-replication/copycat"
@@ -135,7 +134,7 @@ func (s *settings) startAt(place *remote.Place) (copycat.CopyCat, error) {
 	if cfg.DataCenter, cfg.Profile = self.Center, copycat.WAN; self.Center == "" {
 		cfg.Profile = copycat.LAN
 	}
-	if place.Self > 0 {
+	if cfg.Bootstrap = place.Self == 0; place.Self > 0 {
 		cfg.PeersToContact = []string{place.Nodes[0].Side.Address}
 		if s.singlePort {
 			cfg.PeersToContact = []string{place.Nodes[0].Main.Address}
@@ -146,8 +145,6 @@ func (s *settings) startAt(place *remote.Place) (copycat.CopyCat, error) {
 		if cfg.TLS, err = place.Credentials.TLS(); err != nil {
 			return nil, err
 		}
-	} else if insecure := reflect.ValueOf(cfg).Elem().FieldByName("Insecure"); insecure.IsValid() { // release 0.13 lacks it
-		insecure.SetBool(true) // only the emulated network, which has no way out, runs without credentials
 	}
 	return s.newNode(cfg)
 }

@@ -81,6 +81,7 @@ func (n *Node) Join(p Place, joined *Joined) error {
 	cfg.TLS.ServerName, cfg.ClusterKey = loopback, p.Credentials.ClusterKey
 	cfg.CopyCatDataDir, cfg.Hostname, cfg.DataCenter, cfg.NonVoting = p.Dir, p.Name, p.DataCenter, p.Pod
 	cfg.Profile, cfg.PeersToContact, cfg.Listener, cfg.Dial = copycat.WAN, p.Peers, countingListener{socket, n}, n.dial
+	cfg.Bootstrap = len(p.Peers) == 0
 	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	began := time.Now()
 	if n.cc, err = copycat.NewCopyCatContext(n.ctx, cfg); err != nil {

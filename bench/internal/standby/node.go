@@ -79,6 +79,7 @@ func (n *Node) Start(p Place, _ *struct{}) (err error) {
 	cfg := copycat.DefaultConfig()
 	cfg.CopyCatDataDir, cfg.DataCenter, cfg.Profile, cfg.PeersToContact = p.Dir, p.DataCenter, copycat.WAN, p.Peers
 	cfg.Hostname, cfg.BindAddress, cfg.CopyCatPort, cfg.GossipPort = p.Address, p.Bind, p.Port, p.GossipPort
+	cfg.Bootstrap = len(p.Peers) == 0
 	cfg.Insecure = true // the emulated network has no way out
 	n.cc, err = copycat.NewCopyCatContext(n.ctx, cfg)
 	return err

@@ -49,8 +49,8 @@ func (p Peer) MayHoldReplicas() bool { return p.State != PeerEmpty && p.State !=
 
 // FindPeers probes the addresses that the directories remember, and then every node that a member
 // there considers alive. Last it tries the data ports of the other voting nodes, which may have switched to a single
-// port since the directories were written. key is the cluster key, if there is one.
-func FindPeers(ctx context.Context, reports []Report, key []byte) []Peer {
+// port since the directories were written. keys are tried in turn, and nil stands for a cluster without a key.
+func FindPeers(ctx context.Context, reports []Report, keys [][]byte) []Peer {
 	var next []string
 	named := make(map[string]bool)
 	ownDialer := false
@@ -71,12 +71,12 @@ func FindPeers(ctx context.Context, reports []Report, key []byte) []Peer {
 	tried, answered := make(map[string]bool), make(map[string]bool)
 	live := make(map[string]string) // address by node ID
 	for triedDataPorts := false; len(next) > 0 || !triedDataPorts; {
-		ask := func(ctx context.Context, p *probe) { p.ask(ctx, named[p.asked], key) }
+		ask := func(ctx context.Context, p *probe, key []byte) { p.ask(ctx, named[p.asked], key) }
 		if len(next) == 0 {
 			next, triedDataPorts = dataPorts(reports, live), true
-			ask = func(ctx context.Context, p *probe) { p.askIfSinglePort(ctx, key) }
+			ask = func(ctx context.Context, p *probe, key []byte) { p.askIfSinglePort(ctx, key) }
 		}
-		probes := probeAll(ctx, next, tried, ask)
+		probes := probeAll(ctx, next, tried, keys, ask)
 		next = nil
 		for _, p := range probes {
 			if isMember := p.Cluster.String() == reports[0].Identity.ClusterID; ownDialer && p.asked != "" && !isMember {
@@ -153,7 +153,7 @@ type probe struct {
 }
 
 // probeAll probes the addresses that are not in tried, and adds them to it.
-func probeAll(ctx context.Context, addresses []string, tried map[string]bool, ask func(context.Context, *probe)) []probe {
+func probeAll(ctx context.Context, addresses []string, tried map[string]bool, keys [][]byte, ask func(context.Context, *probe, []byte)) []probe {
 	probes := make([]probe, len(addresses))
 	var calls errgroup.Group
 	calls.SetLimit(probesAtOnce)
@@ -163,10 +163,19 @@ func probeAll(ctx context.Context, addresses []string, tried map[string]bool, as
 		}
 		tried[address] = true
 		calls.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, probeTime)
-			defer cancel()
-			probes[i].asked = address
-			ask(ctx, &probes[i])
+			for _, key := range keys {
+				ctx, cancel := context.WithTimeout(ctx, probeTime)
+				p := probe{asked: address}
+				ask(ctx, &p, key)
+				cancel()
+				isIdentified := p.address != "" && p.err == nil && p.hidden == nil
+				if isIdentified || probes[i].asked == "" { // a later failure must not hide that something has answered
+					probes[i] = p
+				}
+				if isIdentified || p.address == "" {
+					break
+				}
+			}
 			return nil
 		})
 	}

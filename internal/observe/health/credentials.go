@@ -45,7 +45,18 @@ func (f *Facts) rejectionConditions(others []Condition) []Condition {
 	}
 	return tlsCondition(condition.CredentialsRejected, condition.Warning,
 		errors.New("keys or certificates do not match: "+strings.Join(rejections, "; ")),
-		"give both nodes the same ClusterKey, and valid certificates from the same CA; copycat status on the other node shows faults of its certificate")
+		f.rejectionRemedy())
+}
+
+func (f *Facts) rejectionRemedy() string {
+	const certificates = "valid certificates from the same CA; copycat status on the other node shows faults of its certificate"
+	switch {
+	case f.UserKeyAdvice == "":
+		return "give both nodes the same ClusterKey, and " + certificates
+	case f.Config.TLS == nil:
+		return f.UserKeyAdvice
+	}
+	return f.UserKeyAdvice + "; both nodes also need " + certificates
 }
 
 // blameCredentials makes a fault of the credentials as severe as its consequences, so that it is listed first, and

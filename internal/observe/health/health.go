@@ -44,6 +44,7 @@ type Facts struct {
 	Config         nodeconfig.Config
 	ConfigWarnings []nodeconfig.Warning
 	Certificates   certs.Own
+	UserKeyAdvice  string                   // empty unless the node uses its user's key
 	ReloadFault    error                    // of the key and certificate files
 	NameOf         func(ulid string) string // of a structure or node; may be nil
 	Skew           time.Duration            // of this node's clock, if it is excessive

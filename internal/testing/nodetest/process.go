@@ -9,6 +9,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/copycat-replication/copycat/internal/node/creds/userkey"
 	"github.com/copycat-replication/copycat/internal/testing/leaks"
 	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
@@ -18,7 +19,11 @@ import (
 // leaked goroutines afterwards.
 func Run(m *testing.M) int {
 	// m.Run parses the command line later, so -parallel still overrides the default.
-	if err := errors.Join(flag.Set("test.parallel", "8"), testenv.ClearSettings()); err != nil {
+	err := errors.Join(flag.Set("test.parallel", "8"), testenv.ClearSettings())
+	if err == nil { // without the file, a node that starts beside copycattest's would share no key with a child process
+		_, err = userkey.Get()
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}

@@ -2,9 +2,12 @@
 package testenv
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"regexp"
 	"runtime"
 	"strings"
@@ -15,10 +18,11 @@ import (
 // Begin the name of a new one with COPYCAT_TEST_.
 var testSwitch = regexp.MustCompile(`^COPYCAT_(TEST_.*|PROCRIG_.*|LONG|REQUIRE_RELEASE|CHROMIUM)$`)
 
-// ClearSettings unsets the product's COPYCAT_ variables. Call it in TestMain if the tests parse a node's flags or run
-// the CLI, after the branch for a child process, which gets its settings from a test.
+// ClearSettings unsets the product's COPYCAT_ variables, and moves the user's key out of the home directory. Call it in
+// TestMain if the tests start a real node, parse a node's flags or run the CLI, after the branch for a child process,
+// which gets its settings from a test.
 func ClearSettings() error {
-	var failures []error
+	failures := []error{moveConfigDir()}
 	for _, pair := range os.Environ() {
 		name, _, _ := strings.Cut(pair, "=")
 		if strings.HasPrefix(strings.ToUpper(name), "COPYCAT_") && !testSwitch.MatchString(name) {
@@ -26,6 +30,31 @@ func ClearSettings() error {
 		}
 	}
 	return errors.Join(failures...)
+}
+
+// moveConfigDir points os.UserConfigDir at a directory that all tests of this user and their child processes share.
+// The go command, which some tests run, keeps its settings and caches.
+func moveConfigDir() error {
+	var failures []error
+	kept := []string{"GOENV", "GOCACHE", "GOPATH"}
+	if out, err := exec.CommandContext(context.Background(), "go", append([]string{"env"}, kept...)...).Output(); err == nil {
+		for i, value := range strings.SplitN(strings.TrimSpace(string(out)), "\n", len(kept)) {
+			failures = append(failures, os.Setenv(kept[i], value))
+		}
+	}
+	dir := filepath.Join(os.TempDir(), fmt.Sprint("copycat-tests-", os.Geteuid()))
+	return errors.Join(append(failures, os.Setenv(ConfigDirVariable(), dir))...)
+}
+
+// ConfigDirVariable names the variable from which os.UserConfigDir derives its result.
+func ConfigDirVariable() string {
+	switch runtime.GOOS {
+	case "darwin":
+		return "HOME"
+	case "windows":
+		return "AppData"
+	}
+	return "XDG_CONFIG_HOME"
 }
 
 // Run calls ClearSettings, runs the tests, and returns the exit code.

@@ -25,6 +25,9 @@ func (c *Config) CheckExposure(own string) error {
 		"To run without a key deliberately, set Insecure (-insecure)", exposed, accept, prefer, security.Strict)
 }
 
+// IsExposed reports whether other machines may reach the node. own is as for CheckExposure.
+func (c *Config) IsExposed(own string) bool { return c.exposure(own) != "" }
+
 // exposure says through which setting other machines may reach the node, or returns "".
 func (c *Config) exposure(own string) string {
 	hostIsLocal := net.ParseIP(own).IsLoopback() || own == "" && c.Hostname == "localhost"

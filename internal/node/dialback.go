@@ -1,0 +1,96 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/copycat-replication/copycat/gossip"
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node/rpc"
+)
+
+const (
+	// dialBackPeers is how many peers are asked in one round.
+	dialBackPeers = 3
+	// dialBackTime is how long a peer tries to dial. The call gets twice as long.
+	dialBackTime  = 2 * time.Second
+	dialBackPause = 250 * time.Millisecond
+)
+
+// awaitDialBack waits until another node has connected, if Hostname is in doubt: the peers look it up for themselves,
+// and this node is new or cannot resolve it. The peers answer on connections that they dial, so a node with a wrong
+// name would serve nothing. If no peer answers a call, nobody can tell, and the node starts.
+func (n *Node) awaitDialBack(isNew bool) error {
+	if isInDoubt := n.isDialedByName() && (isNew || n.unresolved != nil); !isInDoubt {
+		return nil
+	}
+	defer n.warnWhileWaiting()()
+	ctx, cancel := context.WithTimeout(n.ctx, n.config.JoinTimeout)
+	defer cancel()
+	n.setStage(fmt.Sprintf("it waits for a peer to reach it at its Hostname %q", n.config.Hostname))
+	if !isNew {
+		contacting, cancel := context.WithTimeout(ctx, contactLimit)
+		defer cancel()
+		n.peers.Gossip().AwaitContact(contacting)
+	}
+	var report string
+	for round := 0; ctx.Err() == nil; round++ {
+		if latest := n.askToDialBack(ctx, round); latest != "" {
+			report = latest
+		}
+		if n.transport.HasInbound() || report == "" {
+			return n.ctx.Err()
+		}
+		select {
+		case <-time.After(dialBackPause):
+		case <-ctx.Done():
+		}
+	}
+	if n.unresolved != nil {
+		report += fmt.Sprintf(", and the name does not resolve on this machine either (%v)", n.unresolved)
+	}
+	return fault.Config("no peer has reached this node at its Hostname %q within %s: %s; correct Hostname and the advertised port, or the name's DNS record",
+		n.config.Hostname, n.config.JoinTimeout, report)
+}
+
+// askToDialBack returns what one of the peers reports, or "" if none answers. Each round asks other peers.
+func (n *Node) askToDialBack(ctx context.Context, round int) (report string) {
+	var asked []gossip.Node
+	contacts := n.peers.Contacts()
+	for i := range min(len(contacts), dialBackPeers) {
+		asked = append(asked, contacts[(round*dialBackPeers+i)%len(contacts)])
+	}
+	ask := func(ctx context.Context, o gossip.Node) string {
+		switch failure, err := n.transport.Call(ctx, o.ID, rpc.MethodPing, []byte{1}); {
+		case err != nil:
+			return ""
+		case len(failure) > 0:
+			return fmt.Sprintf("node %s reports %.400q", o.ID, failure)
+		}
+		return fmt.Sprintf("node %s answers, but does not connect", o.ID)
+	}
+	for _, answer := range rpc.Ask(ctx, rpc.Bounds{Timeout: 2 * dialBackTime}, asked, ask) {
+		if answer != "" {
+			report = answer
+		}
+		if n.transport.HasInbound() {
+			break
+		}
+	}
+	return report
+}
+
+// servePing answers rpc.MethodPing.
+func (n *Node) servePing(ctx context.Context, from id.Node, request []byte) (failure []byte) {
+	if len(request) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialBackTime)
+	defer cancel()
+	if err := n.transport.Probe(ctx, from); err != nil {
+		return []byte(err.Error())
+	}
+	return nil
+}

@@ -1,0 +1,12 @@
+//go:build system
+
+package encryption
+
+import (
+	"os"
+	"testing"
+
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
+)
+
+func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
