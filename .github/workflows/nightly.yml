@@ -15,7 +15,7 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - steps: build test demo
+          - steps: build test demo readme home
           - steps: system
           - steps: race_virtual
           - steps: race_real

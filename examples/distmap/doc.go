@@ -8,9 +8,10 @@
 //
 // With -node it is one node of a real cluster, with a small HTTP interface:
 //
-//	distmap -node a -dc berlin  -dir /var/lib/distmap-a -gossip-port 12983 -http 127.0.0.1:8001
-//	distmap -node b -dc paris   -dir /var/lib/distmap-b -peers 127.0.0.1:12983 -http 127.0.0.1:8002
-//	distmap -node c -dc lisbon  -dir /var/lib/distmap-c -peers 127.0.0.1:12983 -http 127.0.0.1:8003
+//	export COPYCAT_PEERS=127.0.0.1:7201,127.0.0.1:7202,127.0.0.1:7203 COPYCAT_BOOTSTRAP_EXPECT=3
+//	distmap -node a -dc berlin -port 7101 -gossip-port 7201 -http 127.0.0.1:8001
+//	distmap -node b -dc paris  -port 7102 -gossip-port 7202 -http 127.0.0.1:8002
+//	distmap -node c -dc lisbon -port 7103 -gossip-port 7203 -http 127.0.0.1:8003
 //
 //	PUT    /keys/{key}   body: the value. 200 after the change came back committed
 //	DELETE /keys/{key}   likewise

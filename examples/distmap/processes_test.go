@@ -26,6 +26,7 @@ type process struct {
 	dir   string
 	peers string
 	build string // another build's binary; empty for this one
+	key   string // in hex; empty for the user's key
 
 	cmd    *exec.Cmd
 	stdin  io.Closer
@@ -36,10 +37,20 @@ type process struct {
 // start starts the process, and waits until it says where it listens.
 func (p *process) start(t *testing.T) {
 	t.Helper()
-	ready := &readyLine{got: make(chan map[string]string, 1)}
-	p.cmd = exec.Command(cmp.Or(p.build, os.Args[0]), "-node", p.name, "-dc", "dc-"+p.name, "-dir", p.dir, "-peers", p.peers, //nolint:gosec // ourselves
+	cmd := exec.Command(cmp.Or(p.build, os.Args[0]), "-node", p.name, "-dc", "dc-"+p.name, "-dir", p.dir, "-peers", p.peers, //nolint:gosec // ourselves
 		"-profile", "local", "-timeout", "30s", "-snapshot-entries", "200", "-log", "warn")
-	p.cmd.Env = append(os.Environ(), childVariable+"=1")
+	cmd.Env = append(os.Environ(), childVariable+"=1")
+	if p.key != "" {
+		cmd.Env = append(cmd.Env, "COPYCAT_CLUSTER_KEY="+p.key)
+	}
+	p.launch(t, cmd)(2 * time.Minute)
+}
+
+// launch starts the process. Its result waits until the process says where it listens.
+func (p *process) launch(t *testing.T, cmd *exec.Cmd) (await func(time.Duration)) {
+	t.Helper()
+	ready := &readyLine{got: make(chan map[string]string, 1)}
+	p.cmd = cmd
 	p.cmd.Stdout, p.cmd.Stderr = ready, t.Output()
 	stdin, err := p.cmd.StdinPipe()
 	if err != nil {
@@ -49,12 +60,15 @@ func (p *process) start(t *testing.T) {
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	select {
-	case said := <-ready.got:
-		p.url, p.gossip = said["http"], said["gossip"]
-	case <-time.After(2 * time.Minute):
-		p.kill(t)
-		t.Fatalf("process %s is not ready", p.name)
+	return func(limit time.Duration) {
+		t.Helper()
+		select {
+		case said := <-ready.got:
+			p.url, p.gossip = said["http"], said["gossip"]
+		case <-time.After(limit):
+			p.kill(t)
+			t.Fatalf("process %s is not ready after %s", p.name, limit)
+		}
 	}
 }
 
@@ -144,7 +158,12 @@ func call(method, url, body string) ([]byte, error) {
 // eventually polls until ok says yes.
 func eventually(t *testing.T, what string, ok func() (bool, string)) {
 	t.Helper()
-	deadline := time.Now().Add(2 * time.Minute)
+	eventuallyWithin(t, 2*time.Minute, what, ok)
+}
+
+func eventuallyWithin(t *testing.T, limit time.Duration, what string, ok func() (bool, string)) {
+	t.Helper()
+	deadline := time.Now().Add(limit)
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
@@ -37,8 +38,9 @@ func buildRelease(t *testing.T, commit string) string {
 func TestBesideTheLastRelease(t *testing.T) {
 	long.Only(t)
 	t.Parallel()
-	older := &process{name: "a", dir: t.TempDir(), build: buildRelease(t, released.Last().Commit)}
-	newer := &process{name: "b", dir: t.TempDir()}
+	clusterKey := strings.Repeat("5a", 32)
+	older := &process{name: "a", dir: t.TempDir(), key: clusterKey, build: buildRelease(t, released.Last().Commit)}
+	newer := &process{name: "b", dir: t.TempDir(), key: clusterKey}
 	both, acked := []*process{older, newer}, make(map[string]string)
 	for _, p := range both {
 		t.Cleanup(func() { p.kill(t) })

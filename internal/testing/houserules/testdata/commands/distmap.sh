@@ -23,6 +23,8 @@ await has_row
 
 three_voters() { test "$(copycat status distmap-b | grep -c ' 3/3 ')" = 2; }
 await three_voters
+{{doc $page "-node d"}}
+await curl -fsS localhost:8004/keys/cat
 
 {{/* The README goes on in the same shell, while the hashmap's processes still hold their ports. */}}
 (export GOBIN=$PWD/bin && cd "$ROOT" && {{doc $page "go install"}})
@@ -40,7 +42,6 @@ test "$({{doc $page "copycat get"}})" = blue
 {{doc $page "kill $demo"}}
 wait $demo
 
-{{/* The first node has founded the cluster and created the map, so it is the hardest one to lose. */}}
 kill -9 $a
 await curl -fsS -X PUT -d purr localhost:8002/keys/cat
 await has purr

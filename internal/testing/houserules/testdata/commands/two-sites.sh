@@ -8,6 +8,7 @@ start_oslo() {
 	oslo+=($!)
 }
 {{doc $page "copycat keygen"}}
+{{doc $page "export COPYCAT_PEERS"}}
 start_oslo
 {{doc $page "serve -dir b1"}}
 {{doc $page "serve -dir b2"}}
