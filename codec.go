@@ -21,12 +21,17 @@ func DefaultCodec[T any]() Codec[T] {
 }
 
 // JSONCodec is the Codec of encoding/json. Encode refuses a value that would lose data, and names the field: an unexported
-// field that is not zero, invalid UTF-8, an integer beyond 2^53 in an `any`, a value in any other interface type, or a
-// field that another one hides. It does not check fields tagged `json:"-"`, the locks of package sync, the internal fields
-// of a generated protobuf message, or the inside of a type with its own methods for JSON or text, such as time.Time.
+// field that is not zero, invalid UTF-8, a number in an `any` that a float64 would round, a value in any other interface type,
+// a big.Float that would lose digits, or a field that another one hides. It does not check fields tagged `json:"-"`, the locks
+// of package sync, or the internal fields of a generated protobuf message.
 //
-// An `any` comes back as JSON's own types, such as float64 for a number, an empty map with omitempty as nil, and two
-// pointers to one object as two objects. A state must not need these conversions: see TypedMachine.StateCodec.
+// A type's own methods for JSON or text may round or normalize a value, and leave out unexported fields. Encode refuses the
+// value if an exported field, or one that the methods write, comes back as zero. JSON calls no encoding method with a pointer
+// receiver on the values of a map, so store pointers there.
+//
+// A time comes back with its instant and offset, in UTC or a fixed zone, and never in the host's Local zone. An `any` comes
+// back as JSON's own types, such as float64 for a number, an empty map with omitempty as nil, an unset json.RawMessage as null,
+// and two pointers to one object as two objects. A state must not need such conversions: see TypedMachine.StateCodec.
 type JSONCodec[T any] struct{}
 
 // Encode implements Codec.

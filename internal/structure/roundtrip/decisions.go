@@ -8,5 +8,10 @@ package roundtrip
 //     empty one and on Initial's entries, and the stored data does not say which. Each guess drops someone's changes.
 //   - Only a state is refused for shared memory, or for another type in an `any`. A restored copy would behave unlike a
 //     running one. A change or a stored value is decoded by every reader, so all see the same data.
+//   - A type's own methods may round or normalize a change or a stored value, as a date drops the time of day. For the
+//     same reason they may leave out an unexported field there, which is usually a cache. In a state they may do neither.
+//   - A time in the Local zone is accepted in a state, although it is restored with a fixed offset. time.Unix returns
+//     such times, and most programs use only their instants. The digest shows a program that depends on the zone.
+//   - The digest is not a hash of the JSON, which differs between equal copies: see Digest.
 //   - A map tagged json:"-" is restored as nil, even if Initial makes it. Programs rebuild such an index when they find
 //     it nil. An empty one would give wrong answers silently.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"encoding/json/jsontext"
 	jsonv2 "encoding/json/v2"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 )
 
 // These tests cover the rules that encoding/json takes from encoding/json/v2.
@@ -95,9 +97,8 @@ func TestTagsAreReadAsTheDecoderReadsThem(t *testing.T) {
 // window encodes only a part of its data, in another order.
 type window struct {
 	Items []string
-	Skip  int
+	Skip  int `json:"-"`
 	seen  map[string]bool
-	Next  *window
 }
 
 func (w window) MarshalJSON() ([]byte, error) {
@@ -117,12 +118,26 @@ func TestOnlyEncodedTextCounts(t *testing.T) {
 	check(t, window{Items: []string{"z\xe9", "a"}}, altered, "invalid UTF-8")
 	check(t, map[pairKey]int{{"a", "\xe9"}: 1}, altered, "")
 	check(t, map[pairKey]int{{"a", "\ufffd"}: 1}, kept, "")
-	check(t, window{Items: []string{"\xff", "caf\ufffd"}, Skip: 1, seen: map[string]bool{"\xfe\xfe": true}}, kept, "")
+	check(t, window{Items: []string{"\xff", "caf\ufffd"}, Skip: 1, seen: map[string]bool{"\xfe\xfe": true}}, converted, ".Items: the methods")
 	check(t, box[any]{struct{ *window }{&window{Items: []string{"\ufffd"}}}}, converted, ".V")
 
-	cycle := &window{Items: []string{"\ufffd"}}
+	cycle := &loop{Text: "\ufffd"}
 	cycle.Next = cycle
 	check(t, cycle, kept, "")
+}
+
+// loop builds a cycle when it is decoded.
+type loop struct {
+	Text string
+	Next *loop
+	At   time.Time
+}
+
+func (l loop) MarshalJSON() ([]byte, error) { return json.Marshal(l.Text) }
+
+func (l *loop) UnmarshalJSON(data []byte) error {
+	l.Next = l
+	return json.Unmarshal(data, &l.Text)
 }
 
 type lazy struct{ N *int }
@@ -185,4 +200,34 @@ func TestEmbeddedMapIsScannedAndRestored(t *testing.T) {
 	restoresExactly(t, NewStateCodec(open{}), open{1, map[string]part{"ann": {N: 2}}})
 	restoresExactly(t, NewStateCodec(open{Rest: map[string]part{}}), open{1, map[string]part{}})
 	restoresExactly(t, NewStateCodec(open{Rest: map[string]part{}}), open{1, map[string]part{"ann": {N: 2}}})
+}
+
+func TestEmptiedEmbeddedMap(t *testing.T) {
+	type open struct {
+		N    int
+		Rest counts `json:",embed"`
+	}
+	filled := NewStateCodec(box[open]{open{Rest: seeded()}})
+	restoresExactly(t, filled, box[open]{open{1, counts{}}})
+	restoresExactly(t, filled, box[open]{open{1, counts{"": 2}}})
+	if _, err := filled.Encode(new(box[open])); !errors.Is(err, errNilMap) {
+		t.Errorf("a nil map that Initial makes: %v", err)
+	}
+	check(t, open{1, counts{}}, converted, "set it to nil")
+}
+
+func TestNamesThatDifferInCaseAreMatchedAsByTheDecoder(t *testing.T) {
+	type deep struct{ Item box[int] }
+	type outer struct {
+		deep
+		ITEM left
+		ITem right
+	}
+	for _, member := range []string{"V", "L", "R"} {
+		data := []byte(`{"item":{"` + member + `":1}}`)
+		err := jsonv2.Unmarshal(data, new(outer), json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true))
+		if _, found := ShapeOf[outer]().Unknown(data, NotNull); found != (err != nil) {
+			t.Errorf("%s: unknown is %t, but the decoder says %v", data, found, err)
+		}
+	}
 }

@@ -65,7 +65,7 @@ func (l *Losses) noteUnknown(data []byte, shape *Shape, set Filter, subject func
 		if !found {
 			return false
 		}
-		l.dropped = fmt.Errorf("%w; if it is new and still unused, tag it omitzero, or omitempty for a map or slice", describe(field))
+		l.dropped = fmt.Errorf("%w; if it is new and still unused, tag it omitzero, or omitempty for a slice or for a map that Initial makes", describe(field))
 	}
 	field, found := shape.Unknown(data, set)
 	if found {

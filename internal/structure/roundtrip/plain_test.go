@@ -62,11 +62,14 @@ func valuesOf[T any](values ...T) (all []reflect.Value) {
 }
 
 // generator makes random types, and random values of them.
-type generator struct{ *rand.Rand }
+type generator struct {
+	*rand.Rand
+	samples [][]reflect.Value
+}
 
 func (g generator) newType(depth int) reflect.Type {
 	if depth == 0 {
-		return samples[g.IntN([]int{usualSamples, len(samples)}[g.IntN(2)])][0].Type()
+		return g.samples[g.IntN([]int{usualSamples, len(g.samples)}[g.IntN(2)])][0].Type()
 	}
 	element := g.newType(g.IntN(depth))
 	switch key := g.newType(0); g.IntN(6) {
@@ -77,7 +80,9 @@ func (g generator) newType(depth int) reflect.Type {
 	case 2:
 		return reflect.ArrayOf(g.IntN(3), element)
 	case 3:
-		return reflect.MapOf(key, element)
+		if key.Comparable() {
+			return reflect.MapOf(key, element)
+		}
 	}
 	tags := []string{"", "", "", "a", "A", "F0", "f1", "-", "-,", "<", `\`, ",omitempty", "a,omitempty", ",omitzero", ",string", "€", `a"`, ",embed", "a,case:strict"}
 	var fields []reflect.StructField
@@ -89,7 +94,7 @@ func (g generator) newType(depth int) reflect.Type {
 }
 
 func (g generator) newValue(t reflect.Type) reflect.Value {
-	for _, values := range samples {
+	for _, values := range g.samples {
 		if values[0].Type() == t {
 			return values[g.IntN(len(values))]
 		}
@@ -123,7 +128,7 @@ func (g generator) newValue(t reflect.Type) reflect.Value {
 }
 
 func TestShortcutAcceptsOnlyWhatTheFullCheckAccepts(t *testing.T) {
-	g := generator{rand.New(rand.NewPCG(1, 0))}
+	g := generator{rand.New(rand.NewPCG(1, 0)), samples}
 	var shortcuts, refusals int
 	types := long.Size(1000, 20_000)
 	for range types {

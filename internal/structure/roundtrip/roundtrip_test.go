@@ -82,8 +82,8 @@ func TestOrdinaryValuesAreKept(t *testing.T) {
 	check(t, []*box[time.Time]{{time.Now()}, nil}, kept, "")
 	check(t, map[time.Time]net.IP{time.Unix(1e9, 0).UTC(): net.IPv4(10, 0, 0, 1).To4()}, kept, "")
 	check(t, box[*big.Int]{new(big.Int).Lsh(big.NewInt(1), 99)}, kept, "")
-	check(t, []json.RawMessage{nil, []byte(`{ "a": "\ufffd" }`)}, kept, "")
-	check(t, box[json.Number]{}, kept, "")
+	check(t, []json.RawMessage{[]byte(`null`), []byte(`{"a":"\ufffd"}`)}, kept, "")
+	check(t, box[json.Number]{"1.10"}, kept, "")
 	check(t, map[string]any{"a": []any{1e300, "x", nil, true}}, kept, "")
 	check(t, box[fmt.Stringer]{}, kept, "")
 	check(t, omit[[]int]{[]int{}}, kept, "")
@@ -106,7 +106,7 @@ func TestConversionsChangeAState(t *testing.T) {
 	check(t, box[any]{inner{A: 1}}, converted, ".V")
 	check(t, box[any]{time.Now()}, converted, ".V")
 	check(t, box[any]{(*int)(nil)}, converted, ".V")
-	check(t, omit[map[int]int]{map[int]int{}}, converted, "as nil")
+	check(t, omit[map[int]int]{map[int]int{}}, converted, "tag it omitzero")
 	check(t, box[*[]int]{new([]int)}, converted, ".V")
 }
 
@@ -246,11 +246,16 @@ func TestAlteredValuesAreRefused(t *testing.T) {
 	check(t, box[any]{int64(1<<53 + 1)}, altered, ".V")
 	check(t, []any{map[string]uint64{"a": math.MaxUint64}}, altered, "[0]")
 	check(t, box[any]{json.Number("-9007199254740993")}, altered, ".V")
+	check(t, box[any]{json.Number("0.1234567890123456789012")}, altered, ".V: JSON")
+	check(t, box[any]{json.Number("1e-999999999")}, altered, ".V: JSON")
+	check(t, box[any]{[]json.Number{"0.10", "1E3", "-0.0"}}, converted, ".V")
 	check(t, box[any]{errors.New("lost")}, altered, ".V")
 	check(t, box[fmt.Stringer]{time.Second}, altered, "cannot be decoded again")
 	check(t, box[error]{errors.New("lost")}, altered, "cannot be decoded again")
 	check(t, secret{1}, altered, "unexported")
 	check(t, math.NaN(), altered, "NaN")
+	check(t, map[string][]box[float64]{"k": {{1}, {math.Inf(1)}}}, altered, `["k"][1].V: `)
+	check(t, box[*box[error]]{&box[error]{errors.New("lost")}}, altered, ".V.V: its JSON cannot be decoded again")
 	check(t, struct {
 		time.Time
 		Name string

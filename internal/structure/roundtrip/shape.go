@@ -138,8 +138,15 @@ func (s *Shape) find(name []byte, from int) int {
 	if from > 0 {
 		return s.find(name, 0)
 	}
-	if i := slices.IndexFunc(s.fields, func(f field) bool { return !f.strict && bytes.EqualFold([]byte(f.name), name) }); i >= 0 {
-		return i
+	folded := -1 // of several names that differ only in case, the decoder takes the first of the least deeply embedded
+	for i, f := range s.fields {
+		isShallower := folded < 0 || len(f.index) < len(s.fields[folded].index)
+		if isShallower && !f.strict && bytes.EqualFold([]byte(f.name), name) {
+			folded = i
+		}
+	}
+	if folded >= 0 {
+		return folded
 	}
 	return slices.IndexFunc(s.fields, func(f field) bool { return f.name == "" })
 }

@@ -1,7 +1,6 @@
 package roundtrip
 
 import (
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"slices"
@@ -20,8 +19,11 @@ type StateCodec[S any] struct{ maps []mapField }
 type mapField struct {
 	names  []string
 	index  []int
-	filled bool // the initial map has entries
+	filled bool // the initial map has entries, and is not embedded
 }
+
+// isEmbedded reports whether the map's entries are members of its struct. JSON has no name by which to mention it.
+func (m mapField) isEmbedded() bool { return m.names[len(m.names)-1] == "" }
 
 // NewStateCodec returns the codec of the states that begin as initial.
 func NewStateCodec[S any](initial S) *StateCodec[S] {
@@ -37,7 +39,7 @@ func mapsIn(v reflect.Value, shape *Shape, outer []*Shape) (found []mapField) {
 		value := fieldAt(v, f.index)
 		var within []mapField
 		if value.Kind() == reflect.Map && !value.IsNil() {
-			within = []mapField{{filled: value.Len() > 0}}
+			within = []mapField{{filled: value.Len() > 0 && f.name != ""}}
 		} else if reflect.Indirect(value).Kind() == reflect.Struct {
 			within = mapsIn(value, f.shape, append(outer, shape))
 		}
@@ -68,21 +70,30 @@ func (m mapField) omittedFrom(data []byte, state reflect.Value) (reflect.Value, 
 
 // Encode returns the JSON of a state, or an error that names the part that JSON would alter.
 func (c *StateCodec[S]) Encode(state *S) ([]byte, error) {
-	data, err := json.Marshal(state)
+	data, err := c.EncodeUnchecked(state)
 	if err != nil {
 		return nil, err
 	}
 	for _, m := range c.maps {
-		if v, omitted := m.omittedFrom(data, reflect.ValueOf(state).Elem()); omitted && (m.filled || v.IsNil()) {
+		if v, omitted := m.omittedFrom(data, reflect.ValueOf(state).Elem()); omitted && !m.isEmbedded() && (m.filled || v.IsNil()) {
 			data = m.appendTo(data, v)
 		}
 	}
 	return verify(state, data, sameState, c.unmarshal)
 }
 
+// EncodeUnchecked returns the JSON of a state, even if that would alter it.
+func (c *StateCodec[S]) EncodeUnchecked(state *S) ([]byte, error) {
+	data, err := encode(state)
+	if err != nil {
+		return nil, blame(state, err)
+	}
+	return data, nil
+}
+
 // appendTo adds an empty map to the JSON of a state. The name of an outer struct may then occur twice, and decoding merges the two.
 func (m mapField) appendTo(data []byte, v reflect.Value) []byte {
-	object, err := json.Marshal(v.Addr().Interface())
+	object, err := encode(v.Addr().Interface())
 	if err != nil {
 		return data // the map's own MarshalJSON cannot encode an empty one
 	}

@@ -10,11 +10,21 @@ import (
 	"sync"
 )
 
-// typeInfo is what compare needs to know about a type.
+// typeInfo is what the walks over values need to know about a type.
 type typeInfo struct {
-	trusted bool                  // not compared
-	hasLock bool                  // of a struct
+	encodes, decodes bool // the type or its pointer has a method for that
+	embedsDecoder    bool // so the methods may be those of one field, and drop the others
+	hasLock          bool // of a struct
+	isTime           bool // time.Time, or a type defined as one
+
 	fields  []reflect.StructField // of a struct, without those that hold no data
+	members []field               // of a struct, as JSON names them
+
+	// These describe the type and all that it leads to.
+	holdsTime, holdsInterface, holdsMap bool
+
+	holdsReference bool          // that Clone would follow
+	zeroDigest     func() uint64 // of the JSON of the zero value
 }
 
 var typeInfos sync.Map // from reflect.Type to *typeInfo
@@ -23,8 +33,14 @@ func describe(t reflect.Type) *typeInfo {
 	if known, ok := typeInfos.Load(t); ok {
 		return known.(*typeInfo)
 	}
-	info := &typeInfo{trusted: unmarshals(t) || t == reflect.TypeFor[json.Number]()}
+	info := &typeInfo{
+		encodes: marshals(t), decodes: unmarshals(t), isTime: isTime(t),
+		holdsTime: holds(t, mayDecodeTime), holdsInterface: holds(t, isInterface), holdsMap: holds(t, isMap),
+		holdsReference: holdsReference(t),
+		zeroDigest:     sync.OnceValue(func() uint64 { return digestOwnJSON(reflect.New(t).Elem()) }),
+	}
 	if t.Kind() == reflect.Struct && !isSync(t) {
+		info.members = visible(fieldsOf(t, nil))
 		for f := range t.Fields() {
 			pointsToLock := f.Type.Kind() == reflect.Pointer && isSync(f.Type.Elem())
 			info.hasLock = info.hasLock || isSync(f.Type) || pointsToLock
@@ -32,12 +48,75 @@ func describe(t reflect.Type) *typeInfo {
 				continue
 			}
 			info.fields = append(info.fields, f)
-			// The method of an embedded type, such as time.Time, drops the other fields.
-			info.trusted = info.trusted && (!f.Anonymous || !unmarshals(f.Type))
+			info.embedsDecoder = info.embedsDecoder || embedsDecoder(f)
 		}
 	}
 	typeInfos.Store(t, info)
 	return info
+}
+
+func embedsDecoder(f reflect.StructField) bool {
+	return f.Anonymous && (unmarshals(f.Type) || slices.ContainsFunc(unmarshalers, f.Type.Implements))
+}
+
+// holds reports whether a type, or any type that its fields and elements lead to, matches.
+func holds(t reflect.Type, matches func(reflect.Type) bool) bool {
+	seen := make(map[reflect.Type]bool)
+	for open := []reflect.Type{t}; len(open) > 0; open = open[1:] {
+		if t = open[0]; seen[t] {
+			continue
+		}
+		if seen[t] = true; matches(t) {
+			return true
+		}
+		switch t.Kind() {
+		case reflect.Map:
+			open = append(open, t.Key(), t.Elem())
+		case reflect.Pointer, reflect.Slice, reflect.Array:
+			open = append(open, t.Elem())
+		case reflect.Struct:
+			for f := range t.Fields() {
+				open = append(open, f.Type)
+			}
+		}
+	}
+	return false
+}
+
+func isInterface(t reflect.Type) bool { return t.Kind() == reflect.Interface }
+func isMap(t reflect.Type) bool       { return t.Kind() == reflect.Map }
+
+// addressable returns v, or a shallow copy that has an address.
+func addressable(v reflect.Value) reflect.Value {
+	if v.CanAddr() {
+		return v
+	}
+	held := reflect.New(v.Type()).Elem()
+	held.Set(v)
+	return held
+}
+
+// exposed lifts the restrictions on an unexported field, which must have an address.
+func exposed(v reflect.Value) reflect.Value {
+	if v.CanInterface() {
+		return v
+	}
+	return reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Elem()
+}
+
+// reference identifies what a pointer, map or slice refers to.
+type reference struct {
+	t       reflect.Type
+	address uintptr
+	length  int // of a slice
+}
+
+func referenceOf(v reflect.Value) reference {
+	r := reference{t: v.Type(), address: v.Pointer()}
+	if v.Kind() == reflect.Slice {
+		r.length = v.Len()
+	}
+	return r
 }
 
 // isSync reports whether t is a type of package sync that holds no data.

@@ -27,7 +27,7 @@ func SameJSON(a, b []byte) bool {
 }
 
 // replacesBytes reports whether the JSON of a value has replaced a byte, also within a type that encodes itself.
-func replacesBytes[T any](value *T, data []byte) bool {
+func replacesBytes(value any, data []byte) bool {
 	return mayHaveReplaced(data) && jsonv2.MarshalWrite(io.Discard, value, refuseReplacing) != nil
 }
 
