@@ -27,6 +27,7 @@ var ErrCopyIncomplete = fault.ErrCopyIncomplete
 // To import a state, encode it with the StateCodec, and pass the bytes to [CreateFromSnapshot].
 type TypedMachine[S, C, R any] struct {
 	// Apply makes one change, under the rules of StateMachine.Apply. c.First and c.Position are its own.
+	// The result may refer to the state: Propose returns a deep copy of it, in which errors keep their identity.
 	Apply func(state *S, change C, c Commit) R
 	// Initial returns the state of a new structure. The default is the zero value. With JSON, a field that a snapshot
 	// lacks is restored as zero, except that a map is made if Initial makes it. A field tagged `json:"-"` is always zero.
@@ -35,13 +36,19 @@ type TypedMachine[S, C, R any] struct {
 	// copy does not load if Initial gives entries to a map that the snapshot lacks, or returns any data for a structure that
 	// began without a state. Set such data with a change instead.
 	Initial func() S
-	// StateCodec must keep all of the state. The default is DefaultCodec. A state that JSONCodec would refuse or convert,
-	// such as one with an int in an `any`, or with two pointers, maps or slices that share memory, gets no snapshot:
-	// Errors reports ErrCodec with the field, and new copies apply the log instead.
+	// StateCodec must keep all of the state. The default is DefaultCodec. A state that JSONCodec would refuse or convert
+	// gets no snapshot: Errors reports ErrCodec with the field, and new copies apply the log instead. Examples are an int in
+	// an `any`, a time in a named zone with summer time, and two pointers, maps or slices that share memory.
+	//
+	// A type with its own methods for JSON or text must come back with equal fields, also unexported ones, unless its
+	// method Equal or Cmp finds the two values equal. A time in the Local zone is accepted, and restored with a fixed offset.
 	StateCodec Codec[S]
 	// ChangeCodec is DefaultCodec by default. A copy skips a change that it cannot decode: see DiscardUnknown.
 	ChangeCodec Codec[C]
-	// Digest, if set, enables divergence detection. See Digester.
+	// Digest is how the copies are compared: see Digester. A function that returns nil turns the comparison off.
+	//
+	// The default hashes the data that JSON stores, without time zones and fields that are zero or empty.
+	// There is no default with DiscardUnknown, or with a StateCodec other than JSONCodec.
 	Digest func(state *S) []byte
 	// DiscardUnknown lets snapshots erase the data that this version of the program does not know. Set it to remove
 	// a field on purpose.
@@ -82,6 +89,8 @@ func (t *Typed[S, C, R]) Propose(ctx context.Context, change C) (result R, err e
 	if err := t.machine.CheckComplete(); err != nil {
 		return result, &ProposalError{Structure: t.id, Proposal: data, Err: fmt.Errorf("%w: %w", ErrNeverCommitted, err)}
 	}
+	t.machine.proposing.Add(1)
+	defer t.machine.proposing.Add(-1)
 	applied, err := t.sub.ProposeAndWait(ctx, data)
 	r, _ := applied.(typedResult[R])
 	if errors.Is(r.err, ErrCopyIncomplete) {

@@ -3,11 +3,12 @@ package copycat
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/structure/roundtrip"
@@ -22,6 +23,9 @@ type typedCopy[S, C, R any] struct {
 	state S
 
 	initial bool // state is what Initial returned
+
+	proposing atomic.Int32 // calls of Propose that wait for a result
+	mayShare  bool         // a result can refer to the state
 
 	json *roundtrip.StateCodec[S] // replaces a StateCodec that is JSONCodec
 	// The shapes are nil unless the codec is JSON.
@@ -49,7 +53,7 @@ func newTypedCopy[S, C, R any](spec TypedMachine[S, C, R]) *typedCopy[S, C, R] {
 		spec.Initial = func() (zero S) { return zero }
 	}
 	spec.StateCodec, spec.ChangeCodec = cmp.Or(spec.StateCodec, DefaultCodec[S]()), cmp.Or(spec.ChangeCodec, DefaultCodec[C]())
-	m := &typedCopy[S, C, R]{spec: spec, state: spec.Initial(), initial: true}
+	m := &typedCopy[S, C, R]{spec: spec, state: spec.Initial(), initial: true, mayShare: roundtrip.HasReferences[R]()}
 	if _, isJSON := spec.StateCodec.(JSONCodec[S]); isJSON {
 		m.json, m.stateShape = roundtrip.NewStateCodec(m.state), roundtrip.ShapeOf[S]()
 	}
@@ -73,8 +77,8 @@ const initialMark = "\n"
 
 // initialJSON encodes such a state as the structure's base. A copy whose Initial returns the same data uses
 // that, with its exact types. Any other copy decodes the base, so that all start from the creator's data.
-func initialJSON[S any](state S) ([]byte, error) {
-	data, err := json.Marshal(&state)
+func (m *typedCopy[S, C, R]) initialJSON(state S) ([]byte, error) {
+	data, err := m.json.EncodeUnchecked(&state)
 	return append(data, initialMark...), err
 }
 
@@ -106,6 +110,9 @@ func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 		if err == nil {
 			r.value, r.err = m.spec.Apply(&m.state, change, c), m.CheckComplete()
 		}
+		if m.mayShare && m.proposing.Load() > 0 { // now, because the next change may alter what the result refers to
+			r.value = roundtrip.Clone(r.value)
+		}
 		results[i] = r
 		c.First++
 	}
@@ -135,7 +142,7 @@ func (m *typedCopy[S, C, R]) encodeState() ([]byte, error) {
 	}
 	data, err := m.json.Encode(&m.state)
 	if err != nil && m.initial {
-		return initialJSON(m.state)
+		return m.initialJSON(m.state)
 	}
 	return data, err
 }
@@ -151,7 +158,7 @@ func (m *typedCopy[S, C, R]) decodeState(encoded []byte) (state S, initial bool,
 	}
 	if bytes.HasSuffix(encoded, []byte(initialMark)) {
 		own := m.spec.Initial()
-		if same, err := initialJSON(own); err == nil && roundtrip.SameJSON(same, encoded) {
+		if same, err := m.initialJSON(own); err == nil && roundtrip.SameJSON(same, encoded) {
 			return own, true, nil
 		}
 	}
@@ -193,8 +200,15 @@ func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
 }
 
 func (m *typedCopy[S, C, R]) StateDigest() []byte {
-	if m.spec.Digest == nil {
+	if m.spec.Digest != nil {
+		return m.spec.Digest(&m.state)
+	}
+	if m.json == nil || m.spec.DiscardUnknown { // a copy that discards data differs from the others on purpose
 		return nil
 	}
-	return m.spec.Digest(&m.state)
+	sum, ok := roundtrip.Digest(&m.state)
+	if !ok {
+		return nil
+	}
+	return binary.BigEndian.AppendUint64(nil, sum)
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/big"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -179,5 +180,59 @@ func TestNamedIDIsStable(t *testing.T) {
 	want, err := ParseID("2SVYGCEFJM0RX810AARAKZ71K5")
 	if got := NamedID("accounts"); err != nil || *got != *want || *got == *NamedID("Accounts") {
 		t.Fatalf("got %s, want %s (%v)", got, want, err)
+	}
+}
+
+func TestTypedResultBelongsToTheCaller(t *testing.T) {
+	inVirtualCluster(t, 100, func(t *testing.T, c virtualCluster) {
+		waiting, err := TypedMachine[[]string, string, []string]{Apply: func(list *[]string, name string, _ Commit) []string {
+			*list = append(*list, name)
+			return *list
+		}}.Subscribe(c.ctx(), c.node(0), &c.id)
+		c.expect(err, nil)
+		for _, name := range []string{"zoe", "max", "amy"} {
+			result, err := waiting.Propose(c.ctx(), name)
+			c.expect(err, nil)
+			slices.Sort(result)
+		}
+		c.expect(waiting.View(c.ctx(), Linearizable, func(list []string) {
+			if !slices.Equal(list, []string{"zoe", "max", "amy"}) {
+				t.Errorf("the state is %v", list)
+			}
+		}), nil)
+	})
+}
+
+func TestTypedResultIsClonedOnlyForACaller(t *testing.T) {
+	m := newTypedCopy(TypedMachine[int, int, *int]{Apply: func(n *int, add int, _ Commit) *int { *n += add; return n }})
+	apply := func() *int {
+		first, _ := m.Apply(1, [][]byte{[]byte("1"), []byte("1")})[0].(typedResult[*int])
+		return first.value
+	}
+	if apply() != &m.state {
+		t.Error("a result that nobody waits for is cloned")
+	}
+	if m.proposing.Add(1); *apply() != 3 {
+		t.Error("a result shows the next change")
+	}
+}
+
+func TestTypedDefaultDigest(t *testing.T) {
+	digestAfter := func(spec TypedMachine[amount, amount, int], change string) string {
+		m := newTypedCopy(spec)
+		m.Apply(1, [][]byte{[]byte(change)})
+		return string(m.StateDigest())
+	}
+	if digestAfter(summingAmounts, `{"Cents":1}`) == digestAfter(summingAmounts, `{"Cents":2}`) {
+		t.Error("two states have one digest")
+	}
+	discarding, wrapped, disabled := summingAmounts, summingAmounts, summingAmounts
+	discarding.DiscardUnknown = true
+	wrapped.StateCodec = struct{ JSONCodec[amount] }{}
+	disabled.Digest = func(*amount) []byte { return nil }
+	for i, spec := range []TypedMachine[amount, amount, int]{discarding, wrapped, disabled} {
+		if digestAfter(spec, `{"Cents":1}`) != "" {
+			t.Errorf("machine %d has a digest", i)
+		}
 	}
 }

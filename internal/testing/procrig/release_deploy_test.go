@@ -46,7 +46,7 @@ type ledgerAnswer[L any] struct {
 
 func ledgerServiceName[L any]() string { return fmt.Sprintf("%T", new(L)) }
 
-// ledgerService subscribes at its first call, and stays subscribed until the process ends.
+// ledgerService subscribes at its first call, and stays subscribed until the process ends. A divergence fails the call.
 func ledgerService[L ledger[L]]() Service {
 	var (
 		mu    sync.Mutex
@@ -75,6 +75,11 @@ func ledgerService[L ledger[L]]() Service {
 		}
 		if err != nil {
 			a.Err = err.Error()
+		}
+		for _, c := range cc.Status().Conditions {
+			if c.Kind == copycat.ConditionDiverged {
+				a.Err += fmt.Sprint(c)
+			}
 		}
 		return a
 	})
@@ -148,6 +153,57 @@ func TestReleaseLeadsADeploy(t *testing.T) {
 			t.Errorf("after the rollout node %d has %+v, want %+v", n.Number, got, want)
 		}
 	}
+}
+
+// Copies of this build have a default digest, and those of release 0.14 have none. Neither an upgrade nor a rollback
+// may raise a false alarm or stop the snapshots, with two subscribers or three.
+func TestReleaseSharesATypedMachine(t *testing.T) {
+	long.Only(t)
+	old := releaseBinary(t, lastRelease)
+	t.Parallel()
+	for _, subscribers := range []int{2, 3} {
+		t.Run(fmt.Sprint(subscribers), func(t *testing.T) {
+			const snapshotEntries = 20
+			r := New(t, Options{SharedKey: true, SnapshotEntries: snapshotEntries, Seed: newSeed()})
+			own := r.Nodes[0].Binary
+			for _, n := range r.Nodes {
+				n.Binary = old
+			}
+			r.StartAll()
+			s := r.Allocate(r.Nodes[0], 3)
+			r.AwaitVoters(s, 3)
+			total := 0
+			switchTo := func(n *Node, binary string) {
+				n.Terminate()
+				n.Binary = binary
+				n.Start()
+				r.AwaitVoters(s, 3)
+				for _, n := range r.Nodes[:subscribers] {
+					addToLedger(t, n, s, plainLedger{})
+				}
+				before := snapshotOf(n, s)
+				r.Wait(time.Minute, "another snapshot", func() (bool, string) {
+					total++
+					if got := addToLedger(t, r.Nodes[total%subscribers], s, plainLedger{1}); got.Amount != total {
+						t.Fatalf("the amount is %d, want %d", got.Amount, total)
+					}
+					return snapshotOf(n, s) > before, fmt.Sprint("none after ", before)
+				})
+			}
+			for _, n := range r.Nodes {
+				switchTo(n, own)
+			}
+			switchTo(r.Nodes[0], old)
+			addToLedger(t, r.Nodes[1], s, plainLedger{})
+		})
+	}
+}
+
+// snapshotOf returns the number of the last change in a node's snapshot, or 0.
+func snapshotOf(n *Node, s *Structure) uint64 {
+	st, _ := n.Status()
+	x, _ := st.Structure(s.ID)
+	return x.Snapshot
 }
 
 // rotateIncomplete starts a key rotation from an incomplete copy, which stays subscribed. It returns the errors.

@@ -10,7 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
-// The newer version of the program has added a field to the change, and a map to the state.
+// The newer version of the program has added a field to the change, and a map to the state. The default digest compares them.
 type (
 	oldOrder struct{ ID int64 }
 	oldBook  struct{ IDs []int64 }
@@ -27,7 +27,6 @@ var (
 			b.IDs = append(b.IDs, o.ID)
 			return len(b.IDs)
 		},
-		Digest: func(b *oldBook) []byte { return fmt.Append(nil, b.IDs, map[int64]int64{}) },
 	}
 	newVersion = copycat.TypedMachine[newBook, newOrder, int]{
 		Initial: func() newBook { return newBook{Notes: map[int64]int64{}} },
@@ -37,7 +36,6 @@ var (
 			}
 			return len(b.IDs)
 		},
-		Digest: func(b *newBook) []byte { return fmt.Append(nil, b.IDs, b.Notes) },
 	}
 )
 
