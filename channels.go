@@ -112,11 +112,11 @@ func (c *Channels) Snapshot() ([]byte, error) { return c.handle.Snapshot() }
 // a confirmation back until more changes arrive. Errors delivers ErrSlowConsumer after 10 s without it, and ErrSurplusApplied for a call too many.
 func (c *Channels) Applied() { c.handle.Applied() }
 
-// Proposals returns the propose channel, as [CopyCat.SubscribeToDataStructure] describes it. CopyCat owns the bytes once
-// they are sent, and failures arrive on Errors. Closing the channel unsubscribes.
+// Proposals returns the propose channel, as [CopyCat.SubscribeToDataStructure] describes it. Send a new slice each
+// time ([ErrBufferReused]). Failures arrive on Errors. Closing the channel unsubscribes.
 //
-// A change that is sent before Done closes is committed or reported, also at Shutdown. Nothing reads the channel
-// after the end, so select on Done too.
+// A send that has returned is committed or reported, also at Shutdown. A send blocks forever once Errors has closed,
+// so select on Done too.
 func (c *Channels) Proposals() chan<- []byte { return c.handle.Proposals() }
 
 // Propose proposes a copy of change, and returns once this copy has confirmed it, or a snapshot that contains it. Without
@@ -174,7 +174,7 @@ func (c *Channels) Done() <-chan struct{} { return c.sub.Done() }
 // error, such as ErrDeleted. If Unsubscribe has abandoned a stalled loop, the error also matches ErrSlowConsumer.
 func (c *Channels) Err() error { return c.handle.ExplainEnd(c.sub.Err()) }
 
-// Unsubscribe refuses further changes, and waits until the earlier ones, including those in the propose channel, are
+// Unsubscribe refuses further changes, and waits until the earlier ones, including those sent on Proposals, are
 // confirmed or reported. Keep the loop running until Commits closes.
 //
 // If ctx ends first, the error is that of ctx. The subscription continues to settle those changes, unless the loop

@@ -211,10 +211,14 @@ type CopyCat interface {
 	//
 	// The propose channel takes changes from any number of goroutines:
 	//
-	//   - CopyCat owns the bytes once they are sent. Do not change them.
+	//   - A send that has returned is committed or reported.
+	//   - Send a new slice each time, such as bytes.Clone(scanner.Bytes()), or leave the slice unchanged until the change or
+	//     its error has come back on this node. A send returns before CopyCat can copy the bytes. If CopyCat finds that a
+	//     pending change was overwritten, it refuses all further changes with ErrBufferReused.
 	//   - An empty slice is a valid change. A nil is refused with ErrNilProposal.
-	//   - A send blocks while more than Config.WindowBytes are pending and the channel's 256 slots are full. Pending
-	//     changes need a quorum to commit.
+	//   - A send blocks while more than Config.WindowBytes are pending. Pending changes need a quorum to commit, but
+	//     no reader, so you may send before your loop starts, and from the loop.
+	//   - The channel has no buffer, so a select with a default case often fails although there is room. Use a timeout.
 	//
 	// The commit channel delivers the changes of all subscribers, in one order:
 	//
@@ -235,8 +239,9 @@ type CopyCat interface {
 	// It reports ErrUndelivered if it could not deliver a committed change. It then closes the commit channel, and last the error channel.
 	//
 	// The channels close in the same order if the structure is deleted or rebuilt, and at Shutdown or Leave. Stop sending
-	// when the commit channel closes, and before you call Shutdown or Leave. Nothing reads the propose channel
-	// afterwards: changes that fit into it are lost silently, and further sends block forever.
+	// when the commit channel closes. So that a loop which also sends can get that far, sends are still taken and reported
+	// while it works off the last commits, and for a second after that, or half a second at Shutdown and Leave. The error
+	// channel then closes, and further sends block forever: select on the end of your loop too.
 	SubscribeToDataStructure(id *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error)
 
 	// SubscribeToDataStructureWithStringID is SubscribeToDataStructure with
@@ -295,7 +300,7 @@ type CopyCat interface {
 	// learner. Before it leaves a structure with one voter, it waits for a node that
 	// is down in a running data center and could take the place, until that one
 	// returns, is removed, or has been forgotten by gossip.
-	// Subscriptions of this node end at once, as by Shutdown: close
+	// Subscriptions of this node end first, as by Shutdown: close
 	// their propose channels before, and wait for the end of their commit channels,
 	// if everything that was sent is to be delivered.
 	//
@@ -323,10 +328,12 @@ type CopyCat interface {
 	// structures' loops (Consume, Election.Run and Lease.KeepAlive), and waits up to two seconds for them. Unfinished
 	// jobs and events are delivered again. Shutdown stops waiting for a loop whose structure has no quorum.
 	// It waits up to five more seconds for what the ready-made structures have promised to finish
-	// in the background, such as an Ack whose context had ended. It then refuses new calls of [Call], closes the
+	// in the background, such as an Ack whose context had ended. Changes that were sent and are pending then get up to
+	// two seconds to commit, unless their structure has no quorum. It then refuses new calls of [Call], closes the
 	// sharded stores, and waits up to two seconds for those and for running call handlers. Then sessions with a TTL expire,
 	// so that their locks pass on. Shutdown waits up to two seconds for that to commit.
 	// A structure that is led here and is about to get its third voter has up to five seconds for that.
 	// If voters are in distant data centers, it also takes up to a second to transfer this node's leaderships.
+	// A propose channel that was used and is still open adds half a second for late sends, and up to five while its loop catches up.
 	Shutdown()
 }

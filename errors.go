@@ -27,6 +27,10 @@ var (
 	ErrProposalTooLarge = engine.ErrProposalTooLarge
 	// ErrNilProposal: a nil was proposed.
 	ErrNilProposal = engine.ErrNilProposal
+	// ErrBufferReused: the program has overwritten a slice that it had sent on the propose channel, while that change was
+	// pending. One earlier change may have been committed with wrong bytes. The channel refuses all further changes, with
+	// ErrNeverCommitted too. Send a new slice each time, such as bytes.Clone(scanner.Bytes()).
+	ErrBufferReused = engine.ErrBufferReused
 	// ErrProposalExpired: Config.ProposalTimeout passed; it was not committed and will not be.
 	ErrProposalExpired = engine.ErrProposalExpired
 	// ErrNeverCommitted: it was not committed and will not be.

@@ -17,10 +17,13 @@ func (s *Subscription) inner() *subscription.Subscription { return (*subscriptio
 
 func (s *Subscription) named(err error) error { return s.inner().Named(err) }
 
-// Propose is the channel to send proposals on. A proposal's bytes belong to
-// the subscription from then on. It blocks while the window is full. Closing
-// it unsubscribes.
+// Propose is the channel to send proposals on, as copycat.CopyCat.SubscribeToDataStructure describes it. Closing it
+// unsubscribes. With a state machine it is nil, unless that is the machine of a copycat.Channels.
 func (s *Subscription) Propose() chan<- []byte { return s.inner().Propose() }
+
+// Flush waits until each change whose send on the propose channel has returned is ordered before later
+// proposals, or is reported. It returns earlier if ctx ends.
+func (s *Subscription) Flush(ctx context.Context) { s.inner().Proposals().Flush(ctx) }
 
 // Commits hands out commits in log order; the slices belong to the receiver.
 // A nil means: call Consume, and load what it returns. Up to 64 commits of
@@ -95,8 +98,7 @@ func (s *Subscription) ReadBarrier(ctx context.Context) error {
 }
 
 // Unsubscribe refuses what is proposed from now on, and waits until what was proposed is
-// settled and applied, or ctx ends. With channels, the consumer must go on receiving until they close,
-// and what still waits in the propose channel is refused. Closing that channel instead proposes it.
+// settled and applied, or ctx ends. With channels, the consumer must go on receiving until they close.
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()

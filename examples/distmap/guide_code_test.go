@@ -58,7 +58,7 @@ func (m *hashmap) put(key, value string) error {
 	default:
 	}
 	select {
-	case m.proposeCh <- change: // CopyCat owns the bytes now; blocks while the window is full
+	case m.proposeCh <- change: // do not reuse change; blocks while the window is full
 		return nil
 	case <-m.ended:
 		return copycat.ErrClosed

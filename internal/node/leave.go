@@ -66,6 +66,7 @@ func (n *Node) OnExit(evict func()) { n.evict.Store(&evict) }
 // settle precedes the orderly end of the node's sessions.
 func (n *Node) settle(ctx context.Context) {
 	n.finishWork(ctx)
+	n.awaitProposals(ctx)
 	if evict := n.evict.Load(); evict != nil {
 		(*evict)()
 	}

@@ -13,6 +13,9 @@ var (
 	ErrProposalTooLarge = errors.New("proposal is too large")
 	// ErrNilProposal says that nil was proposed; nil means "load a snapshot" on the way back.
 	ErrNilProposal = errors.New("a proposal must not be nil")
+	// ErrBufferReused says that the program has overwritten a pending change from the propose channel; this later one was not proposed.
+	ErrBufferReused = errors.New("the program overwrote a change that was still pending, so an earlier change may have been committed with wrong bytes: " +
+		"send a new slice each time, such as bytes.Clone(scanner.Bytes())")
 	// ErrProposalExpired says that the deadline passed first; the proposal was never
 	// committed and never will be.
 	ErrProposalExpired = errors.New("proposal expired before it was committed")

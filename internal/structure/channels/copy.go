@@ -271,6 +271,12 @@ func (c *Copy) Progress() Progress {
 	return Progress{Sent: c.sent, Received: c.receivedLocked(), Confirmed: c.confirmed}
 }
 
+// Unconfirmed implements ability.ChannelHandle.
+func (c *Copy) Unconfirmed() int {
+	p := c.Progress()
+	return int(p.Sent - p.Confirmed)
+}
+
 // Abandon ends a subscription of c without waiting for the program.
 func (c *Copy) Abandon(sub *raftgroup.Subscription) {
 	sub.Abandon()
@@ -311,6 +317,9 @@ var (
 
 // ApplyBatch implements ability.ChannelHandle.
 func (noCopy) ApplyBatch([][]byte, []int, func(int)) {}
+
+// Unconfirmed implements ability.ChannelHandle.
+func (noCopy) Unconfirmed() int { return 0 }
 
 // ActsForAnotherProcess marks the session as one without state, which produces and loads no snapshots.
 func (noCopy) ActsForAnotherProcess() {}

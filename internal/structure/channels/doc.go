@@ -1,10 +1,9 @@
 // Package channels implements copycat.Channels, which has the contract. It adapts channels to a state machine, so the
-// engine sees an ordinary subscription.
+// engine sees an ordinary subscription. The propose channel is the engine's own.
 //
 //   - A [Copy] stands for the program's copy (copy.go). ApplyBatch sends changes on the commit channel, and Restore sends a nil.
 //     Both return once the program has confirmed them, so Capture always finds the copy complete and at rest.
-//   - The pump passes the propose channel to the subscription (pump.go).
-//   - The error queue merges the errors of the engine, the pump and the Copy (errors.go).
+//   - The error queue merges the errors of the engine and the Copy (errors.go).
 //   - A [Handle] runs these parts, and ends them in order (handle.go).
 //
 // # An interrupted delivery

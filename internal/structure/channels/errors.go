@@ -5,13 +5,10 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup"
-	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 const (
 	errorBuffer = 64
-	// errorOverhead is what a queued error counts beyond the bytes of its change.
-	errorOverhead = 256
 	// errorGrace is how long the last errors wait for a reader that takes none of them.
 	errorGrace = time.Second
 	// shutdownGrace is how long they delay a shutdown for a reader that is slow.
@@ -21,17 +18,12 @@ const (
 // errorQueue is the only sender on the error channel. It drops no error of a proposal.
 type errorQueue struct {
 	out      chan error
-	refused  chan error // of the pump, which closes it
 	warnings chan error // capacity 1
-	limit    int64      // of bytes, beyond which the pump waits
-
-	// Owned by the goroutine that calls collect and finish.
-	queue []error
-	bytes int64
+	queue    []error    // owned by the goroutine that calls collect, collectRest and finish
 }
 
-func newErrorQueue(limit int64) *errorQueue {
-	return &errorQueue{out: make(chan error, errorBuffer), refused: make(chan error), warnings: make(chan error, 1), limit: limit}
+func newErrorQueue() *errorQueue {
+	return &errorQueue{out: make(chan error, errorBuffer), warnings: make(chan error, 1)}
 }
 
 // warn never blocks. It drops the warning if an earlier one is still waiting.
@@ -42,43 +34,48 @@ func (q *errorQueue) warn(err error) {
 	}
 }
 
-// collect passes errors on until the subscription and the pump have no more. While the program does not read,
-// the subscription keeps and bounds its own errors. After its end it would drop them, so they are all taken then.
-// It passes blocked an unread error when such errors stop the pump, and nil when they no longer do.
-func (q *errorQueue) collect(sub *raftgroup.Subscription, translate func(error) error, blocked func(error)) {
-	engine, refused, ending := sub.Errors(), q.refused, sub.Done()
-	for ended, wasBlocked := false, false; engine != nil || refused != nil; {
-		var out chan<- error
-		var first error
-		if len(q.queue) > 0 {
-			out, first = q.out, q.queue[0]
-		}
-		full := !ended && q.bytes > q.limit
-		switch {
-		case full && len(q.out) == cap(q.out):
-			blocked(q.queue[len(q.queue)-1])
-			wasBlocked = true
-		case wasBlocked:
-			blocked(nil)
-			wasBlocked = false
-		}
+// collect passes errors on until the subscription is done. It holds one error at a time: while the program does
+// not read, the subscription keeps and bounds the others.
+func (q *errorQueue) collect(sub *raftgroup.Subscription, translate func(error) error) {
+	for {
+		out, first := q.head()
 		select {
 		case out <- first:
 			q.pop()
-		case err, ok := <-when(ended || len(q.queue) == 0, engine):
-			if q.push(translate(err)); !ok {
-				engine = nil
-			}
-		case err, ok := <-when(!full, refused):
-			if q.push(err); !ok {
-				refused = nil
-			}
-		case err := <-when(len(q.queue) == 0, q.warnings):
+		case err := <-when(first == nil, sub.Errors()): // it closes after Done
+			q.push(translate(err))
+		case err := <-when(first == nil, q.warnings):
 			q.push(err)
-		case <-ending:
-			ended, ending = true, nil
+		case <-sub.Done():
+			return
 		}
 	}
+}
+
+// collectRest takes all errors of a subscription that is done, which would drop those that stay unread.
+func (q *errorQueue) collectRest(sub *raftgroup.Subscription, translate func(error) error) {
+	for {
+		out, first := q.head()
+		select {
+		case out <- first:
+			q.pop()
+		case err, ok := <-sub.Errors():
+			if !ok {
+				return
+			}
+			q.push(translate(err))
+		case err := <-when(first == nil, q.warnings):
+			q.push(err)
+		}
+	}
+}
+
+// head returns the error channel and the next error for it, or two nils.
+func (q *errorQueue) head() (chan<- error, error) {
+	if len(q.queue) == 0 {
+		return nil, nil
+	}
+	return q.out, q.queue[0]
 }
 
 // when disables a case of a select unless ready.
@@ -91,21 +88,13 @@ func when(ready bool, errs <-chan error) <-chan error {
 
 func (q *errorQueue) push(err error) {
 	if err != nil {
-		q.queue, q.bytes = append(q.queue, err), q.bytes+sizeOf(err)
+		q.queue = append(q.queue, err)
 	}
 }
 
 func (q *errorQueue) pop() {
-	q.bytes -= sizeOf(q.queue[0])
 	q.queue[0] = nil
 	q.queue = q.queue[1:]
-}
-
-func sizeOf(err error) int64 {
-	if failed, ok := errors.AsType[*api.ProposalError](err); ok {
-		return errorOverhead + int64(len(failed.Proposal))
-	}
-	return errorOverhead
 }
 
 // finish hands the queue to a reader that keeps reading, and closes the channel. It returns how many errors it had to join.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
@@ -20,14 +21,12 @@ type Config struct {
 	Node      context.Context // ends when the node shuts down
 	Log       *slog.Logger
 	Explain   func(error) error // adds the names of structures
-	Window    int64             // bounds the bytes of refused changes whose errors are unread
 }
 
 // Handles owns the goroutines of a node's handles. The zero value is ready.
 type Handles struct {
 	mu      sync.Mutex
 	closed  bool
-	blocked map[*Handle]error // by an unread error
 	running sync.WaitGroup
 }
 
@@ -38,36 +37,9 @@ func (hs *Handles) Start(cfg Config, c *Copy, sub *raftgroup.Subscription) (*Han
 	if hs.closed {
 		return nil, api.ErrClosed
 	}
-	errs := newErrorQueue(cfg.Window)
-	h := &Handle{Copy: c, cfg: cfg, sub: sub, errs: errs, pump: newPump(sub, errs.refused), closed: make(chan struct{})}
-	hs.running.Go(h.serveProposals)
-	hs.running.Go(func() { h.serveErrors(func(unread error) { hs.noteBlocked(h, unread) }) })
+	h := &Handle{Copy: c, cfg: cfg, sub: sub, errs: newErrorQueue(), closed: make(chan struct{})}
+	hs.running.Go(h.serve)
 	return h, nil
-}
-
-func (hs *Handles) noteBlocked(h *Handle, unread error) {
-	hs.mu.Lock()
-	defer hs.mu.Unlock()
-	switch {
-	case unread == nil:
-		delete(hs.blocked, h)
-	case hs.blocked == nil:
-		hs.blocked = map[*Handle]error{h: unread}
-	default:
-		hs.blocked[h] = unread
-	}
-}
-
-// AddObstacles adds the handles whose own queue of errors blocks their propose channel. The engine cannot see those.
-func (hs *Handles) AddObstacles(o *api.SubscriptionObstacles) {
-	hs.mu.Lock()
-	defer hs.mu.Unlock()
-	for h, unread := range hs.blocked {
-		if o.UnreadErrors == nil {
-			o.UnreadErrors = make(map[id.Structure]error)
-		}
-		o.UnreadErrors[h.cfg.Structure] = fmt.Errorf("proposals wait until Channels.Errors is read, which has: %w", unread)
-	}
 }
 
 // Close waits until all channels are closed. The node's subscriptions must have ended.
@@ -81,28 +53,22 @@ func (hs *Handles) Close() {
 // Handle is a subscription with its three channels. It is safe for concurrent use.
 type Handle struct {
 	*Copy
-	cfg        Config
-	sub        *raftgroup.Subscription
-	pump       *pump
-	errs       *errorQueue
-	closed     chan struct{} // closed after the commit channel
-	logSurplus sync.Once
-	leaving    unsubscribeCalls
+	cfg         Config
+	sub         *raftgroup.Subscription
+	mayHaveSent atomic.Bool // the program has asked for the propose channel
+	errs        *errorQueue
+	closed      chan struct{} // closed after the commit channel
+	logSurplus  sync.Once
+	leaving     unsubscribeCalls
 }
 
-func (h *Handle) serveProposals() {
+// serve passes errors on, and closes the commit channel and then the error channel.
+func (h *Handle) serve() {
 	defer context.AfterFunc(h.cfg.Node, h.stop)()
-	h.pump.run()
-	<-h.sub.Done()
+	h.errs.collect(h.sub, h.translate)
 	h.close()
 	close(h.closed)
-	h.pump.drain(lastChanges) // senders stop when they see the commit channel closed, so this comes after
-	close(h.errs.refused)
-}
-
-func (h *Handle) serveErrors(blocked func(error)) {
-	h.errs.collect(h.sub, h.translate, blocked)
-	blocked(nil)
+	h.errs.collectRest(h.sub, h.translate)
 	if n := h.errs.finish(h.cfg.Node.Done()); n > 0 {
 		h.cfg.Log.Warn("a subscription has ended with unread errors", "structure", h.cfg.Structure.String(), "count", n)
 	}
@@ -155,10 +121,10 @@ func (h *Handle) AwaitLevel(ctx context.Context) error {
 
 // Proposals implements copycat.Channels.Proposals.
 func (h *Handle) Proposals() chan<- []byte {
-	if !h.pump.used.Load() {
-		h.pump.used.Store(true)
+	if !h.mayHaveSent.Load() {
+		h.mayHaveSent.Store(true)
 	}
-	return h.pump.proposals
+	return h.sub.Propose()
 }
 
 // Errors implements copycat.Channels.Errors.
@@ -178,7 +144,9 @@ func (h *Handle) Applied() {
 func (h *Handle) Propose(ctx context.Context, change []byte) error {
 	ctx, stop := h.sub.QuorumContext(ctx)
 	defer stop()
-	h.pump.flush(ctx) // if ctx ends, the subscription refuses the change
+	if h.mayHaveSent.Load() {
+		h.sub.Flush(ctx) // if ctx ends, the subscription refuses the change
+	}
 	_, err := h.sub.ProposeAndWait(ctx, bytes.Clone(change))
 	// Without a cause, the error means that the change came inside a snapshot, and Restore has returned.
 	if err != nil && err != api.ErrNoResult { //nolint:errorlint // see above

@@ -24,7 +24,6 @@ func (h *Handle) Unsubscribe(ctx context.Context) error {
 	}
 	ctx, stop := h.sub.QuorumContext(ctx)
 	defer stop()
-	h.pump.flush(ctx)
 	err := h.sub.Unsubscribe(ctx)
 	if err == nil {
 		<-h.closed // nothing waits for the program any more

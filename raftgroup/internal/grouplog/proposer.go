@@ -52,6 +52,7 @@ type Proposal struct {
 	Payload []byte
 	Waiter  any    // for the subscription: who waits for the outcome; nil: nobody
 	OnlyIn  uint64 // under any other session it is void; 0: any will do
+	Serial  uint64 // for the subscription: its number among the changes from the propose channel; 0: none
 }
 
 // fits reports whether it may commit under a session.

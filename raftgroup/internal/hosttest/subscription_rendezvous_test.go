@@ -321,9 +321,8 @@ func TestShutdownReports(t *testing.T) {
 	})
 }
 
-// TestShutdownReportsWhatWaits: a shutdown meets a full window, and behind it a propose
-// channel full of what was sent before. Who reads errors gets one for each: those of the
-// window, and of the channel, which come when there is room again.
+// TestShutdownReportsWhatWaits: a host shuts down without a quorum and with a full window. A reader of the errors gets
+// one for each change: for those in the window, and for the one that waits for room.
 func TestShutdownReportsWhatWaits(t *testing.T) {
 	t.Parallel()
 	for _, pause := range []time.Duration{0, time.Millisecond, 10 * time.Millisecond} { // between two errors that are read
@@ -331,7 +330,7 @@ func TestShutdownReportsWhatWaits(t *testing.T) {
 			c := rig.New(t, 3, 1)
 			s := c.Born(rig.Structure(1), 3, api.Options{})
 			sub, err := c.Nodes[0].Host.Subscribe(api.SubscriptionConfig{
-				Structure: s, Window: 64 << 10, Provider: func() ([]byte, error) { return nil, nil },
+				Structure: s, Window: 330 << 10, Provider: func() ([]byte, error) { return nil, nil },
 			})
 			if err != nil {
 				t.Fatal(err)

@@ -25,9 +25,12 @@ func TestEndedSubscriptionReturnsItsBudget(t *testing.T) {
 		s, _ := New(env, quietOwner{}, api.SubscriptionConfig{})
 		s.Start()
 		change := make([]byte, 256<<10)
-		for range changes {
-			s.Propose() <- change
-		}
+		go func() {
+			for range changes {
+				s.Propose() <- change
+			}
+		}()
+		synctest.Wait()
 		s.Dismiss(api.ErrClosed, 0)
 		<-s.Commits()
 		wantEmptyPool("with unread errors")

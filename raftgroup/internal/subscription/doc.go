@@ -5,8 +5,9 @@
 // A [Subscription] wires its parts (subscription.go) and ends them (unsubscribe.go). The replica's step
 // reaches them through a [Port]. Each part owns its fields and its lock:
 //
-//   - [Proposals] (proposals.go, proposals_end.go) passes changes from the propose channel (pump.go) or from
-//     Send (send.go) into an inbox. The step takes them from there once concurrent callers have joined (gather.go).
+//   - [Proposals] (proposals.go, proposals_end.go) passes changes from Send (send.go) or from the propose channel (pump.go),
+//     which copies them (overwrite.go), into an inbox. The step takes them from there once concurrent callers
+//     have joined (gather.go).
 //   - delivery (run.go) passes commits from a [Source] through a cursor (delivery.go) to the commit channel
 //     (commitchannel.go) or the state machine (machine.go). It outlives its source: when a replica is replaced,
 //     it continues on the next one. While a cursor waits, the step may put small batches into the commit channel

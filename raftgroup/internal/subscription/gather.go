@@ -44,7 +44,7 @@ func (ps *Proposals) gathers() bool {
 // A manual subscription has no timers, so it never waits.
 func (ps *Proposals) gatherLocked() bool {
 	g := &ps.gathering
-	if ps.progress.returning.Load() == 0 || len(ps.inbox) == 0 || ps.inbox[0].Waiter == nil {
+	if len(ps.inbox) == 0 || ps.inbox[0].Waiter == nil || ps.progress.returning.Load() == 0 {
 		return false
 	}
 	if g.overdue || ps.sealed.Load() || ps.hasAbandoned || ps.manual {

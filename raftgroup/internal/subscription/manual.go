@@ -40,7 +40,9 @@ func (m *Manual) Offer(p []byte) error {
 	if !m.s.proposals.windowBytes.tryAcquire(next.Cost()) {
 		return fmt.Errorf("%w: the window is full", api.ErrBusy)
 	}
-	m.s.proposals.put([]grouplog.Proposal{next})
+	if !m.s.proposals.enqueue(next) {
+		return m.s.why()
+	}
 	return nil
 }
 

@@ -20,17 +20,16 @@ type Proposals struct {
 	delivery drainer
 	progress *progress // of the state machine; nil: the user serves channels
 
-	proposeCh     chan []byte
-	unsubscribing chan struct{} // cap 1: Unsubscribe was called, although proposeCh is open; nil with a state machine
-	pumpDone      chan struct{} // closed: the pump takes no proposals any more, and refuses them
-	pumping       sync.WaitGroup
-	windowBytes   byteSemaphore
-	callers       atomic.Int32 // goroutines inside ProposeAndWait
-	reportedFull  atomic.Bool  // see awaitSpace
-	diskWait      atomic.Bool  // see noteDiskWait
+	pump         *pump // nil without a propose channel
+	windowBytes  byteSemaphore
+	settled      atomic.Uint64 // proposals from the inbox whose outcome is known
+	callers      atomic.Int32  // goroutines inside ProposeAndWait
+	reportedFull atomic.Bool   // see awaitSpace
+	diskWait     atomic.Bool   // see noteDiskWait
 
 	mu           sync.Mutex
 	inbox        []grouplog.Proposal
+	enqueued     uint64              // proposals that have entered the inbox
 	spare        []grouplog.Proposal // an inbox that was worked off, for its room
 	gathering    gathering
 	gone         bool // off its group for good: no group may take it on any more
@@ -100,6 +99,7 @@ func (ps *Proposals) settle(f grouplog.Settlement) { ps.settleAt(f, 0, nil) }
 
 // settleAt hears of a proposal's fate. Runs in the step, and must not block.
 func (ps *Proposals) settleAt(f grouplog.Settlement, applied uint64, cause error) {
+	ps.noteSettled(f.Proposal)
 	var err error
 	switch f.Fate {
 	case grouplog.FateCommitted:
@@ -134,6 +134,14 @@ func (ps *Proposals) settleAt(f grouplog.Settlement, applied uint64, cause error
 	ps.reportUncommitted(f.Proposal, err)
 }
 
+// noteSettled must precede everything that tells the program of a proposal's outcome.
+func (ps *Proposals) noteSettled(p grouplog.Proposal) {
+	if ps.pump != nil {
+		ps.pump.guard.release(p.Serial)
+	}
+	ps.settled.Add(1)
+}
+
 // reportUncommitted reports a proposal that is not committed, or may not be, to whoever waits for
 // it, or else on the error channel: there it keeps its place in the window until it is read.
 func (ps *Proposals) reportUncommitted(p grouplog.Proposal, err error) {
@@ -148,6 +156,14 @@ func (ps *Proposals) reportUncommitted(p grouplog.Proposal, err error) {
 
 func (ps *Proposals) proposalError(change []byte, err error) error {
 	return &api.ProposalError{Structure: ps.cfg.Structure, Proposal: change, Err: err}
+}
+
+// whyRefused says why the inbox takes no proposals any more.
+func (ps *Proposals) whyRefused() error {
+	if ps.progress != nil {
+		return ps.progress.why()
+	}
+	return ps.why()
 }
 
 // neverCommitted is the error of a proposal that is refused for a reason.

@@ -113,6 +113,7 @@ func (ps *Proposals) rejectRest() {
 	ps.mu.Unlock()
 	ps.prop.Abandon(ps.settle)
 	for _, p := range left {
+		ps.noteSettled(p)
 		ps.reportUncommitted(p, neverCommitted(ps.why()))
 	}
 }

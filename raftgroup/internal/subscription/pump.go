@@ -1,158 +1,177 @@
 package subscription
 
 import (
-	"fmt"
+	"context"
 	"runtime"
+	"sync"
 
-	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
-const (
-	// proposeBuffer lets a burst of senders go on without a switch of
-	// goroutines for each, and so into one batch: measured with 256 proposals
-	// under way, 32 places give batches of 32 at three times the allocations and
-	// twice the processor's time for each proposal. What lies there is not in
-	// the window yet, so it is bounded by number, and by MaxProposal.
-	proposeBuffer = 256
-	// pumpBatch is how many proposals the pump hands over at once.
-	pumpBatch = 256
-)
+// pump is the only receiver of a propose channel, with or without a handle. It proposes or reports each change.
+//
+// The channel has no buffer. A change in a buffer could be overwritten before it is copied, and would be lost
+// silently once the pump has ended.
+type pump struct {
+	*Proposals
+	changes chan []byte
+	flushes chan chan<- struct{} // see flush
+	ended   <-chan struct{}      // closed: the program can know that the subscription has ended
+	unread  func() int           // counts the commits that the program's loop has yet to work off
+	guard   overwriteGuard
 
-// pump serves the propose channel until the subscription's end: a consumer that is
-// slow may put that off for long after the structure has gone.
-func (ps *Proposals) pump() {
-	closed := ps.take()
-	close(ps.pumpDone)
-	if !closed {
-		ps.refuseOn()
+	stopping chan struct{} // closed by halt
+	stopped  chan struct{} // closed: no change is proposed any more
+	running  sync.WaitGroup
+
+	// Owned by run.
+	copies      chunk
+	hasReceived bool
+	hasWarned   bool // of an overwritten change
+}
+
+func newPump(ps *Proposals, ended <-chan struct{}, unread func() int) *pump {
+	return &pump{
+		Proposals: ps, ended: ended, unread: unread,
+		changes: make(chan []byte), flushes: make(chan chan<- struct{}),
+		stopping: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
 
-// take moves proposals from the channel into the inbox, as many at a time as
-// there are; true: until the user closed it, false: until none are taken any more.
-func (ps *Proposals) take() (closed bool) {
-	var batch []grouplog.Proposal      // grows with what is proposed: most subscriptions propose little
-	for !isClosed(ps.proposalsEnded) { // a sender that never stops is always ready too
+// run returns when the program has closed the channel, or a little after the subscription's end.
+func (p *pump) run() {
+	open := p.serve()
+	close(p.stopped)
+	if open {
+		p.linger()
+	}
+}
+
+// serve passes changes on until halt, and reports whether the channel is still open. It parks once for every
+// two changes of a busy sender, so its select has no third case: halt wakes it with a flush.
+func (p *pump) serve() (open bool) {
+	for open = true; open && !isClosed(p.stopping); {
 		select {
-		case p, ok := <-ps.proposeCh:
-			if !ok {
-				ps.seal()
-				return true
-			}
-			batch = ps.admit(batch[:0], p)
-		case <-ps.proposalsEnded:
-			return false
-		case <-ps.unsubscribing:
-			ps.seal()
-			return false
+		case change, ok := <-p.changes:
+			open = p.pass(change, ok) && p.passWaiting()
+		case flushed := <-p.flushes:
+			open = p.passWaiting() // sees a close that came before the flush
+			close(flushed)
 		}
-	more:
-		for len(batch) < pumpBatch && !isClosed(ps.proposalsEnded) {
-			select {
-			case p, ok := <-ps.proposeCh:
-				if !ok {
-					ps.put(batch)
-					ps.seal()
-					return true
-				}
-				batch = ps.admit(batch, p)
-			default:
-				break more
-			}
-		}
-		ps.put(batch)
 	}
-	return false
+	return open
 }
 
-// admit checks a proposal and waits for room in the window, letting go of what
-// was collected before it waits.
-func (ps *Proposals) admit(batch []grouplog.Proposal, p []byte) []grouplog.Proposal {
-	next, err := grouplog.Proposal{Payload: p}, ps.checkProposal(p)
-	if err == nil && ps.windowBytes.tryAcquire(next.Cost()) {
-		return append(batch, next)
+// passWaiting passes on one change if its sender waits, which costs less than the select in serve.
+func (p *pump) passWaiting() (open bool) {
+	select {
+	case change, ok := <-p.changes:
+		return p.pass(change, ok)
+	default:
+		return true
 	}
-	ps.put(batch)
-	batch = batch[:0]
+}
+
+// pass acts on one receive from the channel, and returns open.
+func (p *pump) pass(change []byte, open bool) bool {
+	if !open {
+		p.seal()
+		return false
+	}
+	p.hasReceived = true
+	proposal, err := p.take(change)
 	if err == nil {
-		if ps.windowBytes.acquire(next.Cost(), ps.proposalsEnded, nil) {
-			return append(batch, next)
-		}
-		err = neverCommitted(ps.why())
+		err = p.propose(proposal)
 	}
-	ps.refuse(p, err, ps.proposalsEnded)
-	return batch
+	if err != nil {
+		p.refuse(proposal, err)
+		p.windowBytes.awaitRoom(p.stopping) // unread errors fill the window, which bounds them
+		// A program that sends again at each error would keep the CPU for 10 ms, because goroutines that wake each
+		// other share a time slice. Thousands of those would delay their own end by a minute.
+		runtime.Gosched()
+	}
+	return true
 }
 
-// checkProposal says what is wrong with a proposal, if anything is.
-func (ps *Proposals) checkProposal(p []byte) error {
-	switch {
-	case p == nil:
-		return api.ErrNilProposal
-	case len(p) > ps.cfg.MaxProposal:
-		return fmt.Errorf("%w: %d bytes, the limit is %d", api.ErrProposalTooLarge, len(p), ps.cfg.MaxProposal)
+// take checks a change that was just received, and copies it.
+func (p *pump) take(change []byte) (grouplog.Proposal, error) {
+	if err := p.checkProposal(change); err != nil {
+		return grouplog.Proposal{Payload: change}, err
+	}
+	proposal, err := p.guard.watch(change, p.copies.clone(change))
+	if err == nil {
+		return proposal, nil
+	}
+	if !p.hasWarned { // the program may not read its errors
+		p.hasWarned = true
+		p.env.Logger.Error("the propose channel refuses all further changes", "structure", p.cfg.Structure.String(), "error", err)
+	}
+	return proposal, neverCommitted(err)
+}
+
+// propose puts a proposal into the inbox when the window has room for it.
+func (p *pump) propose(proposal grouplog.Proposal) error {
+	cost := proposal.Cost()
+	hasRoom := p.windowBytes.tryAcquire(cost) || p.windowBytes.acquire(cost, p.proposalsEnded, p.stopping)
+	if !hasRoom || !p.enqueue(proposal) {
+		return neverCommitted(p.whyRefused())
 	}
 	return nil
 }
 
-// refuse reports a proposal that never left; its error holds room in the
-// window until it is read, so that errors are bounded too. It waits for room until
-// stop.
-func (ps *Proposals) refuse(p []byte, err error, stop <-chan struct{}) {
-	ps.refuseAtOnce(p, err)
-	ps.windowBytes.awaitRoom(stop)
+// refuse reports a proposal that never left. Its error holds room in the window until it is read.
+func (p *pump) refuse(proposal grouplog.Proposal, err error) {
+	p.guard.release(proposal.Serial)
+	p.windowBytes.acquireNow(proposal.Cost())
+	p.reportUncommitted(proposal, err)
 }
 
-func (ps *Proposals) refuseAtOnce(p []byte, err error) {
-	refused := grouplog.Proposal{Payload: p}
-	ps.windowBytes.acquireNow(refused.Cost())
-	ps.reportUncommitted(refused, err)
-}
-
-// put moves proposals to the inbox, and wakes the group. The batch keeps none of them: it lives as
-// long as the pump.
-func (ps *Proposals) put(batch []grouplog.Proposal) {
-	if len(batch) == 0 {
-		return
-	}
-	ps.mu.Lock()
-	ps.inbox = append(ps.inbox, batch...)
-	ps.mu.Unlock()
-	clear(batch)
-	ps.wakeInTurn()
-}
-
-// refuseOn reports what is sent until the commit channel is closed.
-func (ps *Proposals) refuseOn() {
-	for !isClosed(ps.commitsClosed) {
+// flush waits until each change whose send has returned is in the inbox or reported, or until ctx ends.
+func (p *pump) flush(ctx context.Context) {
+	flushed := make(chan struct{})
+	select {
+	case p.flushes <- flushed:
 		select {
-		case p, ok := <-ps.proposeCh:
-			if !ok {
-				return
-			}
-			ps.refuse(p, neverCommitted(ps.why()), ps.commitsClosed)
-			// Who sends again at each error would keep the processor for 10 ms: goroutines that wake each other share
-			// a time slice. Thousands of those put their own end off for a minute.
-			runtime.Gosched()
-		case <-ps.commitsClosed:
+		case <-flushed:
+		case <-ctx.Done():
 		}
+	case <-p.stopped:
+	case <-ctx.Done():
 	}
-	ps.refuseRest()
 }
 
-// refuseRest reports what lies in the channel, and not what comes while it does:
-// a sender that does not stop would keep it here for good.
-func (ps *Proposals) refuseRest() {
-	for range len(ps.proposeCh) {
-		select {
-		case p, ok := <-ps.proposeCh:
-			if !ok {
-				return
-			}
-			ps.refuseAtOnce(p, neverCommitted(ps.why()))
-		default:
-			return
-		}
+// halt returns when the pump proposes nothing any more, and has ceased to wait in a receive. It is called once.
+func (p *pump) halt() {
+	close(p.stopping)
+	p.flush(context.Background())
+	<-p.stopped
+}
+
+const (
+	// maxChunk is the most memory that the copies of small changes share, and so the most that an idle pump keeps.
+	maxChunk = 8 << 10
+	// maxChunkedChange is the size up to which a change shares its memory.
+	maxChunkedChange = maxChunk / 8
+)
+
+// chunk saves an allocation for each small change. It grows with use, since most subscriptions propose little.
+type chunk struct {
+	free []byte
+	size int
+}
+
+// clone is bytes.Clone for a change that is not nil.
+func (c *chunk) clone(change []byte) []byte {
+	n := len(change)
+	if n == 0 || n > maxChunkedChange {
+		return append([]byte{}, change...)
 	}
+	if n > len(c.free) {
+		c.size = min(max(2*c.size, n), maxChunk)
+		c.free = make([]byte, c.size)
+	}
+	copied := c.free[:n:n]
+	c.free = c.free[n:]
+	copy(copied, change)
+	return copied
 }

@@ -1,9 +1,11 @@
 package subscription
 
 import (
+	"errors"
 	"runtime"
 	"testing"
 	"testing/synctest"
+	"time"
 	"weak"
 
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -11,34 +13,44 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
-// TestRefusalsAreBounded: a subscription ends while a thousand senders wait for
-// room in its propose channel, each of them with its next proposal at once, and
-// nobody reads an error. What is refused meanwhile stays within the window, and
-// what lies in the channel when all can know of the end is all that comes behind.
+// runPump starts a subscription's pump. end ends it as finish does, and returns how long it has lingered.
+func runPump(s *Subscription) (end func() time.Duration) {
+	p := s.proposals.pump
+	p.running.Go(p.run)
+	return func() time.Duration {
+		began := time.Now()
+		p.halt()
+		close(s.commitsClosed)
+		p.running.Wait()
+		return time.Since(began)
+	}
+}
+
+// TestRefusalsAreBounded: a subscription ends while a thousand senders wait at its propose channel, and
+// nobody reads an error. What is refused meanwhile stays within the window, and maxLateChanges come behind.
 func TestRefusalsAreBounded(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const senders, window = 1000, 16
 		s := unattached(api.SubscriptionConfig{Window: window * (grouplog.ProposalOverhead + 1)})
 		for range senders {
-			go func() { s.proposals.proposeCh <- []byte("a") }()
+			go func() { s.Propose() <- []byte("a") }()
 		}
 		synctest.Wait()
 		close(s.proposalsEnded)
-		go s.proposals.pump()
+		end := runPump(s)
 		synctest.Wait()
 		held := func() int { return len(s.proposals.inbox) + len(s.errs.proposals) }
 		if n := held(); n > window+1 {
 			t.Errorf("%d proposals are kept, the window has room for %d", n, window)
 		}
 		before := held()
-		close(s.commitsClosed)
-		synctest.Wait()
-		if n := held() - before; n > proposeBuffer+1 {
-			t.Errorf("%d more were refused when all could know of the end, the channel holds %d", n, proposeBuffer)
+		end()
+		if n := held() - before; n > maxLateChanges+1 {
+			t.Errorf("%d more were refused after the end, want at most %d", n, maxLateChanges+1)
 		}
 		for sent := held(); sent < senders; sent++ {
-			<-s.proposals.proposeCh
+			<-s.proposals.pump.changes
 		}
 	})
 }
@@ -49,41 +61,167 @@ func TestRefusalKeepsNothingBack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := unattached(api.SubscriptionConfig{Window: grouplog.ProposalOverhead + 1})
-		s.proposals.proposeCh <- []byte("a")
-		s.proposals.proposeCh <- nil
-		go s.proposals.pump()
+		defer runPump(s)()
+		s.Propose() <- []byte("a")
+		s.Propose() <- nil
 		synctest.Wait()
 		if len(s.proposals.inbox) != 1 {
 			t.Errorf("%d changes are on their way, want 1", len(s.proposals.inbox))
 		}
-		close(s.proposalsEnded)
-		close(s.commitsClosed)
 	})
 }
 
-// TestIdlePumpPinsNoProposals: a subscription proposes something large, and then nothing more. What is
-// settled is not kept in memory by the room in which the pump collects proposals.
+// TestIdlePumpPinsNoProposals: a subscription proposes something large, and then nothing more.
+// Once that is settled, neither the program's slice nor its copy stays in memory.
 func TestIdlePumpPinsNoProposals(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := unattached(api.SubscriptionConfig{})
-		go s.proposals.pump()
-		large := func() weak.Pointer[byte] {
+		defer runPump(s)()
+		sent := func() weak.Pointer[byte] {
 			p := make([]byte, 1<<20)
-			s.proposals.proposeCh <- p
+			s.Propose() <- p
 			return weak.Make(&p[0])
 		}()
 		synctest.Wait()
+		copied := weak.Make(&s.proposals.inbox[0].Payload[0])
 		Port{s}.TakeInbox(fixture.T0)
 		if s.proposals.prop.Unsettled() != 1 {
 			t.Fatalf("%d proposals are in the window, want 1", s.proposals.prop.Unsettled())
 		}
-		s.proposals.prop.Abandon(func(grouplog.Settlement) {})
+		s.proposals.prop.Reconcile(1, fixture.T0, s.proposals.settle)
 		runtime.GC()
-		if large.Value() != nil {
+		if sent.Value() != nil || copied.Value() != nil {
 			t.Error("a proposal that is settled is still in memory")
 		}
-		close(s.proposalsEnded)
-		close(s.commitsClosed)
 	})
+}
+
+func TestCopiesShareNoBytes(t *testing.T) {
+	t.Parallel()
+	var c chunk
+	var copies [][]byte
+	for size := range 2 * maxChunkedChange {
+		change := make([]byte, size)
+		for i := range change {
+			change[i] = byte(size)
+		}
+		copied := c.clone(change)
+		clear(change)
+		copies = append(copies, copied)
+	}
+	for _, copied := range copies {
+		_ = append(copied, 0xff) // the receiver of an error owns its change
+	}
+	for size, copied := range copies {
+		if copied == nil || len(copied) != size || size > 0 && (copied[0] != byte(size) || copied[size-1] != byte(size)) {
+			t.Fatalf("the copy of %d bytes is %v", size, copied)
+		}
+	}
+}
+
+func TestGuardTripsOnlyAtAPendingOverwrite(t *testing.T) {
+	t.Parallel()
+	type sender func([]byte) (serial uint64)
+	fresh := func() []byte { return []byte("fresh") }
+	for name, c := range map[string]struct {
+		before func(buffer []byte, send sender, g *overwriteGuard) // the buffer is sent once more afterwards
+		trips  bool
+	}{
+		"a constant slice":    {func(b []byte, send sender, _ *overwriteGuard) { send(b); send(b) }, false},
+		"the array's rest":    {func(b []byte, send sender, _ *overwriteGuard) { send(b[:2]); b[2]++ }, false},
+		"after the outcome":   {func(b []byte, send sender, g *overwriteGuard) { g.release(send(b)); b[0]++ }, false},
+		"the previous":        {func(b []byte, send sender, _ *overwriteGuard) { send(b); b[0]++ }, true},
+		"a capped slice":      {func(b []byte, send sender, _ *overwriteGuard) { send(b[:2:2]); b[0]++ }, true},
+		"behind an empty one": {func(b []byte, send sender, _ *overwriteGuard) { send(b[:2:2]); send(b[:0]); b[0]++ }, true},
+		"behind other senders": {func(b []byte, send sender, _ *overwriteGuard) {
+			send(b)
+			for range watchedChanges - 1 {
+				send(fresh())
+			}
+			b[0]++
+		}, true},
+		"behind a settled one in its array": {func(b []byte, send sender, g *overwriteGuard) {
+			first := send(b[:1])
+			send(b[1:])
+			send(fresh())
+			g.release(first)
+			b[1]++
+		}, true},
+		"in the slot of a settled one": {func(b []byte, send sender, g *overwriteGuard) {
+			first := send(fresh())
+			for range watchedChanges - 1 {
+				send(fresh())
+			}
+			send(b)
+			g.release(first)
+			b[0]++
+		}, true},
+	} {
+		var g overwriteGuard
+		var err error
+		send := func(change []byte) uint64 {
+			var p grouplog.Proposal
+			p, err = g.watch(change, append([]byte{}, change...))
+			return p.Serial
+		}
+		buffer := []byte("buffer")
+		c.before(buffer, send, &g)
+		for _, change := range [][]byte{buffer, fresh()} {
+			if send(change); errors.Is(err, api.ErrBufferReused) != c.trips {
+				t.Errorf("%s: sending %q: %v", name, change, err)
+			}
+		}
+	}
+}
+
+func TestPumpLingersWhileTheLoopMaySend(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		isShut, hasSent bool
+		unread          int
+		pace            time.Duration // at which the loop receives and sends; 0: it has stopped
+		want            time.Duration
+	}{
+		"a deletion":                   {want: sendGrace},
+		"a deletion, a stopped loop":   {unread: 2, want: backlogPatience},
+		"a deletion, a slow loop":      {unread: 3, pace: 3 * time.Second, want: 12*time.Second + sendGrace},
+		"a shutdown, a reader":         {isShut: true},
+		"a shutdown, a writer":         {isShut: true, hasSent: true, want: shutdownSendGrace},
+		"a shutdown, a stopped loop":   {isShut: true, unread: 2, want: shutdownSendGrace},
+		"a shutdown, too long a queue": {isShut: true, unread: commitBuffer, pace: 200 * time.Millisecond, want: backlogPatience},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := unattached(api.SubscriptionConfig{})
+				end, loopEnded := runPump(s), make(chan struct{})
+				if c.hasSent {
+					s.Propose() <- []byte("a")
+				}
+				for range c.unread {
+					s.delivery.commits.ch <- []byte("a")
+				}
+				if c.isShut {
+					s.proposals.shut()
+				}
+				giveUp := make(chan struct{})
+				go func() {
+					defer close(loopEnded)
+					for c.pace > 0 && len(s.Commits()) > 0 {
+						change := <-s.Commits()
+						time.Sleep(c.pace)
+						select {
+						case s.Propose() <- change:
+						case <-giveUp:
+						}
+					}
+				}()
+				if got := end(); got < c.want-10*maxLingerPoll || got > c.want+10*maxLingerPoll {
+					t.Errorf("the pump has lingered for %s, want %s", got, c.want)
+				}
+				close(giveUp)
+				<-loopEnded
+			})
+		})
+	}
 }

@@ -70,13 +70,34 @@ func (ps *Proposals) offer(ctx context.Context, p grouplog.Proposal) error {
 		}
 		return ps.proposalError(p.Payload, neverCommitted(why))
 	}
+	if !ps.enqueue(p) {
+		return ps.proposalError(p.Payload, neverCommitted(ps.progress.why()))
+	}
+	return nil
+}
+
+// checkProposal says what is wrong with a proposal, if anything is.
+func (ps *Proposals) checkProposal(p []byte) error {
+	switch {
+	case p == nil:
+		return api.ErrNilProposal
+	case len(p) > ps.cfg.MaxProposal:
+		return fmt.Errorf("%w: %d bytes, the limit is %d", api.ErrProposalTooLarge, len(p), ps.cfg.MaxProposal)
+	}
+	return nil
+}
+
+// enqueue puts a proposal that holds room in the window into the inbox. If the subscription takes no more
+// proposals, it frees that room and returns false.
+func (ps *Proposals) enqueue(p grouplog.Proposal) bool {
 	ps.mu.Lock()
 	if ps.sealed.Load() || ps.gone || isClosed(ps.proposalsEnded) {
 		ps.mu.Unlock()
 		ps.windowBytes.release(p.Cost())
-		return ps.proposalError(p.Payload, neverCommitted(ps.progress.why()))
+		return false
 	}
 	ps.inbox = append(ps.inbox, p)
+	ps.enqueued++
 	wake := len(ps.inbox) == 1 && !ps.gatherLocked() // behind other changes, a step is on its way already
 	ps.mu.Unlock()
 	if wake && p.Waiter != nil {
@@ -85,7 +106,7 @@ func (ps *Proposals) offer(ctx context.Context, p grouplog.Proposal) error {
 	if wake {
 		ps.wakeInTurn()
 	}
-	return nil
+	return true
 }
 
 // awaitRoom waits for room in the window, until ctx or the subscription ends.

@@ -53,7 +53,7 @@ func New(env *hostenv.Env, owner Owner, cfg api.SubscriptionConfig) (*Subscripti
 	l.errs.link = l
 	l.evidence.keepsState = cfg.AllowEmpty
 	s.proposals = Proposals{
-		link: l, delivery: &s.delivery, pumpDone: make(chan struct{}),
+		link: l, delivery: &s.delivery,
 		windowBytes: byteSemaphore{limit: l.cfg.Window, pool: env.Proposals},
 	}
 	s.delivery = delivery{
@@ -64,9 +64,8 @@ func New(env *hostenv.Env, owner Owner, cfg api.SubscriptionConfig) (*Subscripti
 	if cfg.Machine != nil {
 		s.addMachine()
 	} else {
-		s.proposals.proposeCh = make(chan []byte, proposeBuffer)
-		s.proposals.unsubscribing = make(chan struct{}, 1)
 		s.delivery.commits = commitChannel{link: l, channelBytes: newChannelBytes(make(chan []byte, commitBuffer))}
+		s.proposals.pump = newPump(&s.proposals, s.Done(), func() int { return len(s.Commits()) })
 	}
 	return s, Port{s}
 }
@@ -96,13 +95,15 @@ func (s *Subscription) addMachine() {
 	if user, ok := s.cfg.Machine.(ability.LateReader); ok {
 		s.errs.announce = user.ErrorsPending
 	}
-	close(s.proposals.pumpDone) // nobody pumps
+	if m.handle != nil {
+		s.proposals.pump = newPump(&s.proposals, s.Done(), m.handle.Unconfirmed)
+	}
 }
 
 // Start serves the subscription in the background until it ends.
 func (s *Subscription) Start() {
-	if s.machine == nil {
-		s.proposals.pumping.Go(s.proposals.pump)
+	if p := s.proposals.pump; p != nil {
+		p.running.Go(p.run)
 	}
 	s.env.Subscriptions.Add(1)
 	s.errs.serve() // finish waits for it
@@ -141,7 +142,12 @@ func (s *Subscription) Consume() ([]byte, error) { return s.delivery.consume() }
 func (s *Subscription) Commits() <-chan []byte { return s.delivery.commits.ch }
 
 // Propose implements raftgroup.Subscription.Propose, which has the contract.
-func (s *Subscription) Propose() chan<- []byte { return s.proposals.proposeCh }
+func (s *Subscription) Propose() chan<- []byte {
+	if p := s.proposals.pump; p != nil {
+		return p.changes
+	}
+	return nil
+}
 
 // Errors implements raftgroup.Subscription.Errors, which has the contract.
 func (s *Subscription) Errors() <-chan error { return s.errs.channel() }

@@ -7,11 +7,8 @@ import (
 
 // Unsubscribe implements raftgroup.Subscription.Unsubscribe, which has the contract.
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
-	if s.proposals.unsubscribing != nil && !s.manual {
-		signal(s.proposals.unsubscribing) // the pump seals, so that it adds nothing afterwards
-	} else {
-		s.proposals.seal()
-	}
+	s.proposals.Flush(ctx)
+	s.proposals.seal()
 	select {
 	case <-s.commitsClosed:
 		s.awaitClosed(ctx)
@@ -80,19 +77,23 @@ func (s *Subscription) Dismissed() bool { return s.cause.Load() != nil }
 
 // finish leaves the group, reports pending proposals and closes the channels.
 func (s *Subscription) finish() {
-	<-s.proposals.pumpDone
+	pump := s.proposals.pump
+	if pump != nil {
+		pump.halt()
+	}
 	s.leaveGroup()
-	s.proposals.refuseRest() // what lies there was sent before this end
 	read := s.errs.await()
 	// The error channel closes last. It does not wait until buffered commits are read: who
 	// reads the errors to their end first would wait for ever.
 	s.delivery.closeCommits()
-	s.proposals.pumping.Wait() // what was sent before the commit channel closed is reported
+	s.proposals.windowBytes.leavePool() // errors that stay unread must not throttle the other subscriptions
+	if pump != nil {
+		pump.running.Wait() // each send that has returned is reported
+	}
 	if read {
 		s.errs.await() // to whoever reads: finish does not wait when the host shuts down
 	}
 	s.errs.seal()
-	s.proposals.windowBytes.leavePool() // errors that stay unread must not throttle the other subscriptions
 	if s.machine != nil && !read {
 		s.errs.release() // who waits for results need not read errors: only those of Send are waited for
 	}
