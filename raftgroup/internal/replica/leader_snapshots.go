@@ -33,7 +33,7 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 			if at, ok := d.nextRound(g, nodes); !ok || g.now.Before(at) {
 				return
 			}
-		} else if !d.requests.IsOverdue(g.state, g.now, patience) {
+		} else if !d.requests.IsOverdue(g.state, g.now, patience) && !snapkeeper.ShouldReplaceProducer(g.state, d.candidates(g, nodes), &g.store.refusals) {
 			return
 		}
 		turn = snapkeeper.Turn{Attempt: r.Attempt + 1, Before: r.Session}

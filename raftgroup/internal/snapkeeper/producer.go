@@ -47,6 +47,19 @@ func ChooseProducer(st *grouplog.State, self id.Node, c Candidates, turn Turn) (
 	return chooseMaker(trustedSessions(st), c.withReplica(st), self, turn, c.Lag, c.IsUnwell)
 }
 
+// ShouldReplaceProducer reports whether the node of the pending request's producer is unwell, and a session on
+// another node may still produce the snapshot. The log would otherwise grow for the whole of the producer's time.
+func ShouldReplaceProducer(st *grouplog.State, c Candidates, refusals *Refusals) bool {
+	producer := st.Sessions.Live[st.Request.Session]
+	if producer == nil || !c.IsUnwell(producer.Node) {
+		return false
+	}
+	nodes := c.withReplica(st)
+	return slices.ContainsFunc(trustedSessions(st), func(s *grouplog.Session) bool {
+		return isRunning(s, nodes) && !c.IsUnwell(s.Node) && !refusals.HasRefused(s.ID)
+	})
+}
+
 // chooseMaker picks a live session: those on the leader's own node that keep up
 // with the log first, then those of other nodes, then the rest of its own; one further with each attempt.
 // But each node has its turn before any has a second one: what keeps one session from making a snapshot

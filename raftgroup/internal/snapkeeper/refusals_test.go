@@ -224,3 +224,16 @@ func TestWhyUncompactedNamesTheRotationAndTheLocalReason(t *testing.T) {
 	got := s.refusals.WhyUncompacted(s.state(), reason)
 	s.check(errors.Is(got, reason) && strings.Contains(got.Error(), "key rotation"), fmt.Sprint(got, " has both"))
 }
+
+func TestUnwellProducerIsReplacedOnlyByASessionThatHasNotRefused(t *testing.T) {
+	s := newScript(t, "aaa", 1)
+	isReplaced := func() bool { return ShouldReplaceProducer(s.facts().State, s.candidates(), &s.refusals) }
+	s.request(1)
+	s.decline()
+	s.expectNext("ask 2")
+	s.check(!isReplaced(), "a producer that is well has its time")
+	s.unwell = s.nodes[1].id
+	s.check(isReplaced(), "session 3 can take over")
+	s.unsubscribe(3)
+	s.check(!isReplaced(), "session 1 has refused")
+}

@@ -1,0 +1,37 @@
+package hosttest_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/testing/rig"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+)
+
+// The leader has no copy. It asks the oldest session, whose node has just been cut off, while another copy is at hand.
+func TestProducerThatIsCutOffIsPassedOver(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const due = 10
+		c := rig.New(t, 3, 1)
+		leader, cutOff, other := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: due})
+		first := subscribe(t, cutOff, api.SubscriptionConfig{Structure: s})
+		first.propose("a", 1)
+		c.Wait(time.Minute, "the first session", func() bool { return first.count() == 1 && leads(leader, s) })
+		writer := subscribe(t, other, api.SubscriptionConfig{Structure: s})
+		writer.propose("b", 1)
+		c.Wait(time.Minute, "the second session", func() bool { return writer.count() == 2 })
+
+		for _, n := range []*rig.Node{leader, other} {
+			c.Net.Cut(n.ID, cutOff.ID)
+			c.Net.Cut(cutOff.ID, n.ID)
+		}
+		writer.propose("c", due)
+		c.Wait(10*time.Second, "a snapshot long before the producer's timeout", func() bool {
+			st, _ := leader.Host.GroupStatus(s)
+			return st.Snapshot.Commits >= due
+		})
+	})
+}
