@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -16,16 +18,43 @@ func TestUpgradeOfANewCluster(t *testing.T) {
 	expectCommand(t, "", 0, `{"open":false,"final_level":6,"rollback_level":6,"held":false,`, "upgrade", "-finalize", "-json", dir)
 }
 
-// A restored cluster is final only as far as its structures are, so the last release can still run it.
-func TestUpgradeOfARestoredCluster(t *testing.T) {
-	t.Parallel()
-	dir := filepath.Join(t.TempDir(), "data")
+// restoreOldBackup restores a backup of feature level 5.
+func restoreOldBackup(t *testing.T) (dir string) {
+	t.Helper()
+	dir = filepath.Join(t.TempDir(), "data")
 	expect(t, 0, "restored", "restore", "../../internal/testing/compat/testdata/1ee76937-structures.backup", dir)
+	return dir
+}
+
+func startOn(t *testing.T, dir string) {
+	t.Helper()
 	cc, err := copycat.NewCopyCat(&copycat.Config{CopyCatDataDir: dir, Hostname: "127.0.0.1", Profile: copycat.Local})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer cc.Shutdown()
+	t.Cleanup(cc.Shutdown)
+}
+
+func TestUpgradeOfARestoredCluster(t *testing.T) {
+	t.Parallel()
+	dir := restoreOldBackup(t)
+	startOn(t, dir)
+	expectCommand(t, "", 0, "because the cluster was restored from a backup", "upgrade", dir)
+	expectCommand(t, "", 0, `{"open":false,"final_level":6,`, "upgrade", "-json", dir)
+}
+
+func TestUpgradeOfAnOlderCluster(t *testing.T) {
+	t.Parallel()
+	dir := restoreOldBackup(t)
+	file := filepath.Join(dir, "node.json")
+	identity, err := os.ReadFile(file)
+	if err == nil { // as if an older node had run on the directory
+		err = os.WriteFile(file, bytes.Replace(identity, []byte(`"incarnation": 0`), []byte(`"incarnation": 1`), 1), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	startOn(t, dir)
 	expectCommand(t, "", 0, "can go back to a release of feature level 6", "status", dir)
 	expectCommand(t, "", 0, "The upgrade is held", "upgrade", "-hold", dir)
 	expectCommand(t, "", 0, "The upgrade becomes final at", "upgrade", "-resume", dir)

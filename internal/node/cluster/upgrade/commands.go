@@ -25,7 +25,7 @@ func (s *Service) Finalize(ctx context.Context) error {
 		var refusal error
 		r, err := s.change(func(r datadir.Upgrade) datadir.Upgrade {
 			if r.Final < s.Level {
-				c, _ := s.survey()
+				c := s.survey()
 				refusal = c.refusal()
 			}
 			if refusal != nil {

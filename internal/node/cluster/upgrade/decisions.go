@@ -6,6 +6,5 @@ package upgrade
 //     daily would never finalize.
 //   - An upgrade to a level without automatic raises is not opened. Finalizing it would protect nothing, and would
 //     claim that a rollback is over while it is still possible.
-//   - Only a restored directory also takes its final level from its structures, because older backups do not record it.
-//     Elsewhere the levels are known only after the log is replayed, and by then one call of a newer feature could have
-//     finalized the upgrade for all structures.
+//   - A restored cluster is final at once, whatever its backup says. It is a new cluster that no older node has run, so an
+//     open upgrade would only withhold the newer defaults. To return to an older release, restore the backup with that release.

@@ -49,7 +49,7 @@ func (c Cause) String() string {
 	case ByTime:
 		return "the upgrade became final a week after the last node was upgraded"
 	case Restored:
-		return "the cluster was restored from a backup of that level"
+		return "the cluster was restored from a backup"
 	}
 	return "an earlier release already ran at that level"
 }
@@ -109,16 +109,22 @@ func initial(self datadir.Identity, level uint32) datadir.Upgrade {
 	switch {
 	case self.Cluster.IsZero(): // it adopts the record of the cluster that it joins
 		return datadir.Upgrade{Level: level, Final: Ungated}
+	case isRestored(self): // it is a new cluster, which no older node has run
+		r.Final, r.Cause = level, uint8(Restored)
 	case r.Final == 0 && self.Required != nil: // only the last release without a record writes that field
 		r.Final = lastUnrecorded
 	case r.Final == 0:
 		r.Final = Ungated
-	case r.Level == 0: // a restore has stored the backup's final level
-		r.Final, r.Cause = min(r.Final, level), uint8(Restored)
 	}
 	r.Waiting = r.Final < level && (r.Waiting || r.Level != level)
 	r.Level = level
 	return r
+}
+
+// isRestored reports whether a restore has written a member's directory, and no node has run on it since. A node
+// that has run has raised the incarnation. If it has stored a final level, it has stored its own level too.
+func isRestored(self datadir.Identity) bool {
+	return self.Incarnation == 1 || self.Upgrade.Final != 0 && self.Upgrade.Level == 0
 }
 
 // merge adopts the highest values that the nodes have published.

@@ -27,7 +27,6 @@ type Service struct {
 	Wall  func() time.Time
 	Log   *slog.Logger
 
-	restored bool // this process is the first on a restored directory
 	census   atomic.Pointer[census]
 	changing iolock.Mutex // held while the record is changed, stored and published
 }
@@ -37,7 +36,6 @@ type Service struct {
 func (s *Service) Prepare() (string, error) {
 	self := s.Dir.Identity()
 	r := initial(self, s.Level)
-	s.restored = !self.Cluster.IsZero() && self.Incarnation == 1
 	s.census.Store(&census{alone: true})
 	if r.Waiting {
 		s.Log.Info("the upgrade stays open until it is finalized: see copycat upgrade", "level", s.Level, "final_level", r.Final)
@@ -81,11 +79,8 @@ func (s *Service) change(edit func(datadir.Upgrade) datadir.Upgrade) (datadir.Up
 	g, before := s.Peers.Gossip(), s.Dir.Identity().Upgrade
 	r, st := edit(merge(before, g.Nodes())), watching
 	if r.Final < s.Level {
-		c, highest := s.survey()
+		c := s.survey()
 		s.census.Store(&c)
-		if s.restored {
-			r = raise(r, min(highest, s.Level), Restored)
-		}
 		r, st = advance(r, c, s.Wall())
 	}
 	if r.Final >= s.Level {
@@ -103,11 +98,10 @@ func (s *Service) change(edit func(datadir.Upgrade) datadir.Upgrade) (datadir.Up
 	return r, nil
 }
 
-// survey takes the census, and finds the highest level of this node's structures.
-func (s *Service) survey() (c census, highest uint32) {
+// survey takes the census.
+func (s *Service) survey() census {
 	voters := make(map[id.Node]bool)
 	for g := range s.Host.Statuses() {
-		highest = max(highest, g.FeatureLevel)
 		for _, voter := range g.Voters {
 			voters[voter] = true
 		}
@@ -117,10 +111,10 @@ func (s *Service) survey() (c census, highest uint32) {
 			delete(voters, voter)
 		}
 	}
-	c = takeCensus(s.Level, slices.DeleteFunc(s.Nodes(), s.isExcused), voters)
+	c := takeCensus(s.Level, slices.DeleteFunc(s.Nodes(), s.isExcused), voters)
 	own, here := s.Host.Group(catalog.ID)
 	c.alone = len(c.peers) == 0 && (!here || len(own.Status().Voters) == 0)
-	return c, highest
+	return c
 }
 
 func (s *Service) isExcused(o gossip.Node) bool { return o.ID == s.Peers.Self || o.Left && !o.Alive }
