@@ -53,7 +53,7 @@ func TestEveryStructureOpensWithoutAQuorum(t *testing.T) {
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		ctx, cc := copycat.AllowStale(t.Context()), c.Node(0) // it also creates
 		got(got(value.OpenCounter(ctx, cc, "counter"))(t).Add(ctx, 7))(t)
-		got(got(eventlog.Open[int](ctx, cc, "log"))(t).Append(ctx, 1, 2))(t)
+		got(got(eventlog.Open[int](ctx, cc, "log", eventlog.WithRetention(eventlog.Retention{MaxAge: 30 * time.Minute})))(t).Append(ctx, 1, 2))(t)
 		got(got(queue.Open[int](ctx, cc, "queue"))(t).Put(ctx, 1))(t)
 		got(got(sharded.Open[int](ctx, cc, "store", sharded.WithShards(2)))(t).Put(ctx, "key", 7))(t)
 		got(got(summing.Subscribe(ctx, cc, copycat.NamedID("sum")))(t).Propose(ctx, 7))(t)

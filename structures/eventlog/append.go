@@ -21,7 +21,7 @@ type FullError struct {
 // Error names the consumer and the remedy.
 func (e *FullError) Error() string {
 	return fmt.Sprintf("%v: consumer %q has not processed %d MiB; run it, move or delete it with copycat consumers, "+
-		"or choose a Retention.MaxBytes, which drops unprocessed events", structures.ErrFull, e.Consumer, e.Bytes>>20)
+		"or choose a Retention.MaxBytes with SetRetention, which drops unprocessed events", structures.ErrFull, e.Consumer, e.Bytes>>20)
 }
 
 // Unwrap returns structures.ErrFull.

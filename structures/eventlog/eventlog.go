@@ -61,16 +61,18 @@ func (l *Log[T]) propose(ctx context.Context, version byte, cmd eventlogpb.Comma
 
 // Status describes a log at one moment.
 type Status struct {
-	Oldest    uint64 // the oldest retained offset; equal to Next if the log is empty
-	Next      uint64 // the offset that the next event gets
-	Bytes     int64  // as counted toward MaxBytes
+	Oldest uint64 // the oldest retained offset; equal to Next if the log is empty
+	Next   uint64 // the offset that the next event gets
+	Bytes  int64  // as counted toward MaxBytes
+	// Retention can be passed to SetRetention. So its MaxBytes is zero while the log has DefaultMaxBytes without
+	// anyone's choice, and drops no unprocessed events.
 	Retention Retention
 }
 
 // Status reads the log's extent and retention, linearizably by default.
 func (l *Log[T]) Status(ctx context.Context, level ...copycat.ReadLevel) (s Status, err error) {
 	m := l.machine
-	err = l.handle.Read(ctx, level, func() { s = Status{m.oldest(), m.next, m.records.size(), m.retention} })
+	err = l.handle.Read(ctx, level, func() { s = Status{m.oldest(), m.next, m.records.size(), l.chosenRetention()} })
 	return s, l.handle.Wrap("status", err)
 }
 

@@ -88,8 +88,47 @@ func (l *Log[T]) hasPolicy(policy eventlogpb.Policy) (has bool) {
 	return has
 }
 
+// chosenRetention returns the argument of SetRetention that would change nothing. It runs inside a View.
+func (l *Log[T]) chosenRetention() Retention {
+	r := l.machine.retention
+	if r.MaxBytes == DefaultMaxBytes && l.machine.mayKeep() && !l.unstoredChoice.Load() {
+		r.MaxBytes = 0
+	}
+	return r
+}
+
+// raising returns the named limits that drop no more than those of r. A limit that r lacks cannot be raised.
+func (r Retention) raising(named Retention) Retention {
+	if r.MaxAge == 0 || named.MaxAge < r.MaxAge {
+		named.MaxAge = 0
+	}
+	if r.MaxBytes == 0 || named.MaxBytes < r.MaxBytes {
+		named.MaxBytes = 0
+	}
+	return named
+}
+
+// admit returns the named limits that Open may store, and warns of the others.
+func (l *Log[T]) admit(named Retention) (Retention, error) {
+	var stored Retention
+	var empty bool
+	if err := l.handle.View(func() { stored, empty = l.chosenRetention(), l.machine.records.Len() == 0 }); err != nil || empty {
+		return named, err
+	}
+	admitted := stored.raising(named)
+	if admitted != named {
+		l.handle.Logger().Warn("Open does not add or lower a limit of a log that has events; call SetRetention for that",
+			"option", named, "retention", stored.with(admitted))
+	}
+	return admitted, nil
+}
+
 // configure stores the limits of Open, and that DefaultMaxBytes is a choice if it is named.
 func (l *Log[T]) configure(ctx context.Context, named Retention) error {
+	named, err := l.admit(named)
+	if err != nil {
+		return err
+	}
 	if err := l.updateRetention(ctx, named); err != nil || named.MaxBytes != DefaultMaxBytes || l.hasPolicy(eventlogpb.Policy_DROP) {
 		return err
 	}
@@ -97,7 +136,7 @@ func (l *Log[T]) configure(ctx context.Context, named Retention) error {
 	if !l.handle.TryUpgrade(ctx, base.V6, "a chosen Retention.MaxBytes (automatic)") {
 		return nil
 	}
-	_, err := l.propose(ctx, base.V6, eventlogpb.Command{Op: eventlogpb.Command_UPDATE_RETENTION, Named: &eventlogpb.Retention{}}, eventlogpb.Policy_DROP)
+	_, err = l.propose(ctx, base.V6, eventlogpb.Command{Op: eventlogpb.Command_UPDATE_RETENTION, Named: &eventlogpb.Retention{}}, eventlogpb.Policy_DROP)
 	return err
 }
 

@@ -93,9 +93,10 @@ func (m *machine) setRetry(named Retry) error {
 	return err
 }
 
-// Retry reads the queue's settings for failed items, linearizably by default.
+// Retry reads the queue's settings for failed items, linearizably by default. [WithRetry] accepts the result.
 func (q *Queue[T]) Retry(ctx context.Context, level ...copycat.ReadLevel) (r Retry, err error) {
 	err = q.handle.Read(ctx, level, func() { r = q.machine.retryAfter(Retry{}) })
+	r.MaxBackoff = max(r.MinBackoff, r.MaxBackoff) // as in backoff
 	return r, q.handle.Wrap("retry", err)
 }
 

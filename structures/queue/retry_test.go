@@ -141,6 +141,14 @@ func TestOpenChangesOnlyTheRetrySettingsThatItNames(t *testing.T) {
 	})
 }
 
+func TestWithRetryAcceptsTheStoredSettings(t *testing.T) {
+	rig.Simulate(t, 1, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
+		stored := rig.Must(open[int](ctx, t, c.Nodes[0], WithRetry(Retry{MinBackoff: time.Minute})).Retry(ctx))(t)
+		rig.Equal(t, stored, Retry{Unlimited, 4, time.Minute, time.Minute})
+		rig.Equal(t, rig.Must(open[int](ctx, t, c.Nodes[0], WithRetry(stored)).Retry(ctx))(t), stored)
+	})
+}
+
 func TestDeliveryTimesOutOnItsConsumer(t *testing.T) {
 	rig.Simulate(t, 1, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
 		q, patient := open[string](ctx, t, c.Nodes[0], WithDeliveryTimeout(2*time.Second)), open[string](ctx, t, c.Nodes[0])

@@ -64,26 +64,22 @@ func TestReleasedLogsGetTheDefaultOnceFinal(t *testing.T) {
 	})
 }
 
-// Each round restores the previous one's backup. The first two backups are from before the upgrade is final.
+// Each round restores the previous one's backup. The first is from before the default, and its cluster is final at once.
 func TestBackupsKeepALogsPolicy(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	dir := restoreFixture(t, "testdata/70ce8ccd-level3") // the last release below keepLevel
-	for _, round := range []struct{ holds, finalize bool }{{}, {finalize: true}, {holds: true}} {
+	for range 2 {
 		cc := startNode(t, dir)
 		defer cc.Shutdown()
 		l := rig.Must(eventlog.Open[string](ctx, cc, "read"))(t)
-		if expectHolds(ctx, t, dir, "read", l, round.holds); round.finalize {
-			must(t, copycat.FinalizeUpgrade(ctx, cc))
-			expectHolds(ctx, t, dir, "read", l, true)
-		}
-		if round.holds { // so that no older node gets a replica
-			rig.Eventually(t, func() bool {
-				s, _ := cc.DataStructureStatus(copycat.NamedID("read"))
-				return s.FeatureLevel == keepLevel
-			})
-		}
+		rig.Equal(t, cc.Status().Upgrade.Open, false)
+		expectHolds(ctx, t, dir, "read", l, true)
+		rig.Eventually(t, func() bool { // so that no older node gets a replica
+			s, _ := cc.DataStructureStatus(copycat.NamedID("read"))
+			return s.FeatureLevel == keepLevel
+		})
 		var backup bytes.Buffer
 		rig.Must(copycat.Backup(ctx, cc, &backup, copycat.BackupOptions{}))(t)
 		dir = t.TempDir()
@@ -138,7 +134,7 @@ func TestLogsAwaitTheFinalUpgrade(t *testing.T) {
 		rig.Is(t, other.SetRetention(ctx, eventlog.Retention{MaxBytes: eventlog.DefaultMaxBytes}), nil)
 		expectHolds(ctx, t, dir, "chosen", chooser, false)
 		rig.Is(t, open(2, "orders", chosen).Close(ctx), nil)
-		expectHolds(ctx, t, dir, "orders", orders, false)
+		expectHolds(ctx, t, dir, "orders", orders, true) // Open does not switch a log that has events
 	})
 }
 
