@@ -332,7 +332,9 @@ func TestDeployAddsAFieldToAMapsValues(t *testing.T) {
 		got(newer.Put(ctx, "k", paymentV2{"alice", 10, "rent"}))(t)
 		read := got(older.Get(ctx, "k"))(t)
 		rig.Equal(t, got(newer.Get(ctx, "k"))(t).Value.Note, "rent")
-		got(older.CompareAndSwap(ctx, "k", read.Revision, read.Value))(t)
+		rig.Is(t, rig.Err(older.CompareAndSwap(ctx, "k", read.Revision, read.Value)), structures.ErrUnknownField)
+		rig.Equal(t, got(newer.Get(ctx, "k"))(t).Value.Note, "rent")
+		got(older.Put(ctx, "k", read.Value))(t)
 		rig.Equal(t, got(newer.Get(ctx, "k"))(t).Value.Note, "")
 		expectComplete(t, c.Node(0))
 	})
@@ -369,7 +371,7 @@ func TestDeployLengthensTheRetention(t *testing.T) {
 		offset := got(open().Append(t.Context(), 1))(t)
 		time.Sleep(5 * time.Second)
 		rig.Equal(t, got(open().Status(t.Context()))(t).Oldest, offset)
-		rig.Equal(t, got(open(short).Status(t.Context()))(t).Oldest, offset+1)
+		rig.Equal(t, got(open(short).Status(t.Context()))(t).Oldest, offset)
 	})
 }
 

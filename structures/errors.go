@@ -29,6 +29,9 @@ var (
 	ErrEncode = errors.New("cannot encode value")
 	// ErrDecode means that this handle's codec cannot read a stored value. The value stays as it is.
 	ErrDecode = errors.New("cannot decode value")
+	// ErrUnknownField means that a transaction or a conditional write would erase a JSON field of a stored value, which
+	// this handle's type lacks. The text names the field. The call changed nothing. See kv.WithDiscardUnknown.
+	ErrUnknownField = errors.New("the write would erase a field that this program does not know")
 	// ErrNewerVersion means that a newer release wrote to the structure in a format that this one cannot
 	// read. The handle has stopped.
 	ErrNewerVersion = errors.New("structure was written by a newer version")

@@ -46,7 +46,7 @@ func (b *Batch[T]) DeleteRange(span Span) *Batch[T] {
 }
 
 // Require makes Commit return [ErrConflict] unless the key has this revision before the batch. Revision 0
-// requires that the key does not exist.
+// requires that the key does not exist. A put of the key then erases no field that T lacks: see [WithDiscardUnknown].
 func (b *Batch[T]) Require(key string, revision uint64) *Batch[T] {
 	if b.err != nil {
 		return b
@@ -61,6 +61,9 @@ func (b *Batch[T]) Require(key string, revision uint64) *Batch[T] {
 func (b *Batch[T]) Commit(ctx context.Context) (uint64, error) {
 	if b.err != nil {
 		return 0, b.m.handle.Wrap("batch", b.err)
+	}
+	if err := b.m.checkConditional(ctx, &b.cmd); err != nil {
+		return 0, b.m.handle.Wrap("batch", err)
 	}
 	out, err := b.m.commit(ctx, "batch", &b.cmd)
 	return out.Revision, err

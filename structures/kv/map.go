@@ -26,7 +26,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if err = cmp.Or(invalid, err); err != nil {
 		return nil, fmt.Errorf("kv %q: open: %w", name, err)
 	}
-	m := &Map[T]{store: store{state: kvstate.NewMachine(), limit: o.Limit}, values: values.Within(o.Limit)}
+	m := &Map[T]{store: store{state: kvstate.NewMachine(), limit: o.Limit}, values: values.Within(o.Limit).Guarding(o.Config)}
 	m.renewer = &renewer{store: &m.store}
 	if m.handle, err = base.Open(ctx, cc, o.Config, m.state); err != nil {
 		return nil, err

@@ -27,6 +27,15 @@ func WithKeyring(ring *copycat.Keyring) Option { return base.WithKeyring[*option
 // WithCodec replaces copycat.DefaultCodec for this handle.
 func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*options](codec) }
 
+// WithDiscardUnknown lets this handle erase the JSON fields that T lacks. Use it to remove a field on purpose.
+//
+// Without it, a put fails with structures.ErrUnknownField if the key's value has such a field that is not zero or empty,
+// and the put depends on that value: in [Map.CompareAndSwap], in a batch that requires the key's revision, or in a
+// transaction that has read the key. So does moving the value unchanged to another key. Reads, deletions and
+// unconditional puts are never refused. Fields are not checked with another codec, or inside a type that has
+// its own JSON methods.
+func WithDiscardUnknown() Option { return base.WithDiscardUnknown[*options]() }
+
 // WithMaxValueBytes sets the largest encoded value that this handle may write, in place of structures.MaxValueBytes.
 // Every handle reads values of any size. Open returns structures.ErrInvalid unless n is positive and at least
 // 16 KiB below Config.MaxProposalBytes. A batch or transaction may have the larger of structures.MaxCommandBytes

@@ -29,6 +29,8 @@ var errTxnEnded = fmt.Errorf("%w: transaction used after its function returned",
 //
 // An error from body aborts the transaction and is returned as it is. A transaction without writes adds
 // nothing to the log and never conflicts. Txn does not retry after structures.ErrOutcomeUnknown.
+//
+// A transaction that writes back a value with a field that T lacks fails with structures.ErrUnknownField: see [WithDiscardUnknown].
 func (m *Map[T]) Txn(ctx context.Context, body func(tx *Txn[T]) error) error {
 	_, err := m.TxnRevision(ctx, body)
 	return err
@@ -130,6 +132,9 @@ func prepare[T any](view *View[T], body func(*Txn[T]) error) (*kvpb.Command, err
 	cmd := &kvpb.Command{BaseRevision: view.revision}
 	for _, key := range slices.Sorted(maps.Keys(tx.writes)) {
 		cmd.Writes = append(cmd.Writes, tx.writes[key])
+	}
+	if err := tx.checkRewrites(cmd.Writes); err != nil {
+		return nil, view.m.handle.Wrap("transaction", err)
 	}
 	if len(tx.fences) > 0 {
 		cmd.Writes = append(cmd.Writes, &kvpb.Write{Type: kvpb.Write_CHECK, Fences: tx.fences})

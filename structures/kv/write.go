@@ -32,7 +32,7 @@ func (m *Map[T]) Put(ctx context.Context, key string, value T, opts ...PutOption
 }
 
 // CompareAndSwap is Put if the key has the given revision, and [ErrConflict] otherwise. Revision 0 requires
-// that the key does not exist.
+// that the key does not exist. It erases no field that T lacks: see [WithDiscardUnknown].
 func (m *Map[T]) CompareAndSwap(ctx context.Context, key string, revision uint64, value T, opts ...PutOption) (Result[T], error) {
 	return m.put(ctx, "compare and swap", key, value, opts, &kvpb.KeyCondition{Revision: revision})
 }
@@ -60,6 +60,9 @@ func (m *Map[T]) put(ctx context.Context, op, key string, value T, opts []PutOpt
 		c.Key = p.write.Key
 	}
 	p.writes[0], p.cmd = &p.write, kvpb.Command{Writes: p.writes[:], Keys: conditions}
+	if err := m.checkConditional(ctx, &p.cmd); err != nil {
+		return Result[T]{}, m.handle.Wrap(op, err)
+	}
 	return m.commitKey(ctx, op, key, &p.cmd)
 }
 

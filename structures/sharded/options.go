@@ -76,6 +76,11 @@ func WithKeyring(ring *copycat.Keyring) Option {
 // WithCodec replaces copycat.DefaultCodec for this handle.
 func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*options](codec) }
 
+// WithDiscardUnknown lets this handle erase the JSON fields that T lacks. Use it to remove a field on purpose. Without it,
+// a put under [IfRevision] or [Batch.Require] fails with structures.ErrUnknownField if the key's value has such a field
+// that is not zero or empty. If T has fields, such a put therefore first reads the value from the nearest copy.
+func WithDiscardUnknown() Option { return base.WithDiscardUnknown[*options]() }
+
 func newOptions(opts []Option) (options, error) {
 	o, err := base.ApplyOptions(options{shards: defaultShards, takeoverAfter: defaultTakeoverAfter, window: base.DefaultWindow}, opts)
 	if err != nil {
@@ -130,7 +135,7 @@ func WithTTL(ttl time.Duration) WriteOption {
 }
 
 // IfRevision fails the write with [ErrConflict] unless the key has this revision. Revision 0 requires that
-// the key does not exist.
+// the key does not exist. A put then erases no field that T lacks: see [WithDiscardUnknown].
 func IfRevision(revision uint64) WriteOption {
 	return keyOption("a condition", func(request *pb.Write, change *kvpb.Write) error {
 		request.Revisions = append(request.Revisions, &kvpb.KeyCondition{Key: change.Key, Revision: revision})

@@ -55,6 +55,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if s.values, err = base.NewValues[T](o.Codec); err != nil {
 		return nil, wrap(err)
 	}
+	s.values = s.values.Guarding(o.Config)
 	if err := base.CheckSize("name", len(name), structures.MaxKeyBytes-len(shardset.ShardName("", MaxShards))); err != nil {
 		return nil, wrap(err)
 	}

@@ -114,6 +114,9 @@ func (b *Batch[T]) commit(ctx context.Context, opts []WriteOption) (Result, erro
 	if !ok {
 		return Result{}, unroutable(shard.Keys(&w))
 	}
+	if err := b.s.checkRewrites(ctx, &w, point); err != nil {
+		return Result{}, err
+	}
 	if w.Token != 0 {
 		w.Fingerprint = xxhash.Sum64(base.Encode(&w))
 		w.Window = max(int64(b.s.window), 1) // not in the fingerprint, since a handle with another window may repeat the write

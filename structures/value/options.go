@@ -27,3 +27,7 @@ func WithMaxValueBytes(n int) Option { return base.WithMaxValueBytes[*options](n
 
 // WithCodec replaces copycat.DefaultCodec.
 func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*options](codec) }
+
+// WithDiscardUnknown lets this handle erase the JSON fields that T lacks. Use it to remove a field on purpose. Without it,
+// [Value.CompareAndSwap] fails with structures.ErrUnknownField if the value has such a field that is not zero or empty.
+func WithDiscardUnknown() Option { return base.WithDiscardUnknown[*options]() }

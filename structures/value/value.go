@@ -39,7 +39,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	if err != nil {
 		return nil, err
 	}
-	return &Value[T]{r, values.Within(o.Limit)}, nil
+	return &Value[T]{r, values.Within(o.Limit).Guarding(o.Config)}, nil
 }
 
 // Get reads the value, linearizably by default. With structures.ErrDecode the revision is still valid.
@@ -57,9 +57,30 @@ func (v *Value[T]) Set(ctx context.Context, value T) (uint64, error) {
 }
 
 // CompareAndSwap is Set if the value is at the given revision. Otherwise it returns the actual revision
-// and ErrConflict.
+// and ErrConflict. It erases no field that T lacks: see [WithDiscardUnknown].
 func (v *Value[T]) CompareAndSwap(ctx context.Context, revision uint64, value T) (uint64, error) {
-	return v.write(ctx, "compare and swap", value, valuepb.Command{Op: valuepb.Command_SET_IF_REVISION, IfRevision: revision})
+	const op = "compare and swap"
+	if err := v.checkRewrite(ctx, revision); err != nil {
+		return 0, v.register.Wrap(op, err)
+	}
+	return v.write(ctx, op, value, valuepb.Command{Op: valuepb.Command_SET_IF_REVISION, IfRevision: revision})
+}
+
+// checkRewrite catches up if the local copy is behind the revision, which the caller may have read on another node.
+func (v *Value[T]) checkRewrite(ctx context.Context, revision uint64) error {
+	if !v.values.ChecksRewrites() {
+		return nil
+	}
+	var state valuepb.State
+	get := func() { state = v.register.machine.state }
+	err := v.register.View(get)
+	if err == nil && state.Revision < revision {
+		err = v.register.Read(ctx, nil, get)
+	}
+	if err != nil || state.Revision != revision {
+		return err
+	}
+	return v.values.CheckRewrite(state.Value)
 }
 
 // Watch yields the present entry, and then each later one. A watcher that lags skips to the present entry,

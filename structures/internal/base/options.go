@@ -10,14 +10,15 @@ import (
 
 // Config describes the structure to open. Each structure's options embed it.
 type Config struct {
-	Format     Format
-	Name       string
-	Placement  []copycat.AllocationOption // used only if Open creates the structure
-	SessionTTL time.Duration              // zero: the session lasts until its node is considered dead
-	Subscribe  []copycat.SubscribeOption  // further options, such as a feed
-	Level      copycat.ReadLevel          // how current the machine is when Open returns
-	Codec      CodecOption                // for NewValues
-	Limit      Limit                      // for Values.Within and Handle.ProposeWithin
+	Format         Format
+	Name           string
+	Placement      []copycat.AllocationOption // used only if Open creates the structure
+	SessionTTL     time.Duration              // zero: the session lasts until its node is considered dead
+	Subscribe      []copycat.SubscribeOption  // further options, such as a feed
+	Level          copycat.ReadLevel          // how current the machine is when Open returns
+	Codec          CodecOption                // for NewValues
+	Limit          Limit                      // for Values.Within and Handle.ProposeWithin
+	DiscardUnknown bool                       // for Values.Guarding
 }
 
 // ErrNilOption is the error of the calls that do not skip a nil option.
@@ -58,6 +59,11 @@ func WithSessionTTL[O configurable](ttl time.Duration) func(O) {
 // WithMaxValueBytes chooses Config.Limit.
 func WithMaxValueBytes[O configurable](n int) func(O) {
 	return func(o O) { o.config().Limit.Choose(n) }
+}
+
+// WithDiscardUnknown sets Config.DiscardUnknown.
+func WithDiscardUnknown[O configurable]() func(O) {
+	return func(o O) { o.config().DiscardUnknown = true }
 }
 
 // WithCodec sets Config.Codec.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/structure/roundtrip"
 	"github.com/copycat-replication/copycat/structures"
 )
 
@@ -34,6 +35,7 @@ type Values[T any] struct {
 	codec  copycat.Codec[T]
 	custom bool
 	limit  Limit
+	shape  *roundtrip.Shape // nil unless rewrites are checked: see Guarding
 }
 
 func (Values[T]) valueType() reflect.Type { return reflect.TypeFor[T]() }
