@@ -85,7 +85,7 @@ var allowed = map[string][]string{
 
 	// The public API, and what is built on it. The structures do not import one another, except that a sharded store is made of maps.
 	".":                   {"internal/catalog", "gossip", "internal/control/nodestatus", "internal/fault/...", "internal/node/...", "internal/observe/clusterstatus", "internal/observe/condition", "internal/observe/health", "internal/structure/...", "internal/vfs", "raftgroup", "raftgroup/api", "security", "wal"},
-	"structures/internal": {"internal/catalog", "internal/control/inquiry", "internal/control/mirror", "internal/fault/cause", "internal/node", "internal/observe/metrics", "internal/structure/kvpb", "internal/structure/shardedpb", "internal/structure/shardset", "structures"},
+	"structures/internal": {"internal/catalog", "internal/control/inquiry", "internal/control/mirror", "internal/fault/cause", "internal/node", "internal/observe/metrics", "internal/structure/kvpb", "internal/structure/roundtrip", "internal/structure/shardedpb", "internal/structure/shardset", "structures"},
 	"structures":          {"internal/control/inquiry", "internal/structure/kvpb", "structures/internal/..."},
 	"structures/sharded":  {"internal/control/inquiry", "internal/control/mirror", "internal/crypt/...", "internal/node", "internal/structure/kvpb", "internal/structure/shardedpb", "internal/structure/shardset", "structures", "structures/internal/...", "structures/kv"},
 	"admin":               {"internal/node", "internal/observe/clusterstatus"},
