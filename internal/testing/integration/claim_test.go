@@ -21,8 +21,8 @@ type order struct{ Item string }
 var tallying = copycat.TypedMachine[tally, order, int]{Apply: func(s *tally, _ order, _ copycat.Commit) int { s.Changes++; return s.Changes }}
 
 // dashboard begins the structure with a state that has no kind. Its later results differ, so only the kind refuses them.
-func (c countingCluster) dashboard(node int, delay time.Duration) {
-	var calls atomic.Int32
+func (c countingCluster) dashboard(node int, delay time.Duration) (calls *atomic.Int32) {
+	calls = new(atomic.Int32)
 	c.follow(c.Node(node), func() ([]byte, error) {
 		if calls.Add(1) == 1 {
 			return []byte("{}"), nil
@@ -31,6 +31,7 @@ func (c countingCluster) dashboard(node int, delay time.Duration) {
 		return fmt.Append(nil, time.Now()), nil
 	})
 	time.Sleep(time.Second)
+	return calls
 }
 
 func (c countingCluster) openTally(node int, m copycat.TypedMachine[tally, order, int]) *copycat.Typed[tally, order, int] {
@@ -85,14 +86,16 @@ func TestTypedMachineReplacesAFollowersEarlySnapshot(t *testing.T) {
 	for _, delay := range []time.Duration{0, 2 * time.Second} {
 		t.Run(delay.String(), func(t *testing.T) {
 			simulateCounting(t, 3, 50, func(c countingCluster) {
-				c.dashboard(0, delay)
+				calls := c.dashboard(0, delay)
 				service := c.openTally(2, tallying)
 				c.check(service.ReadBarrier(c.t.Context()))
 				for range 60 {
 					c.check(service.Send(c.t.Context(), order{"tea"}))
 					time.Sleep(2 * time.Millisecond)
 				}
-				time.Sleep(20 * time.Second)
+				if time.Sleep(20 * time.Second); calls.Load() < 2 {
+					c.t.Error("the follower has produced no snapshot")
+				}
 				c.check(service.Unsubscribe(c.t.Context()))
 				c.expectTally(1, 60)
 			})
