@@ -109,7 +109,7 @@ func startCluster(t *testing.T, nodes int, snapshotEntries uint64) *cluster {
 	c.Cluster = copycattest.StartCluster(t, nodes, func(cfg *copycat.Config) {
 		cfg.SnapshotEntries, c.dirs = snapshotEntries, append(c.dirs, cfg.CopyCatDataDir)
 		cfg.Logger = slog.New(slog.NewTextHandler(&c.logs, &slog.HandlerOptions{Level: slog.LevelDebug}))
-		cfg.Hostname = nodetest.OwnHost()
+		cfg.Hostname, cfg.Insecure = nodetest.OwnHost(), true // TLS would hide what the keyring leaves in the traffic
 		cfg.AdvertiseCopyCatPort, cfg.CopyCatPort = c.proxy(cfg.Hostname)
 	})
 	return c

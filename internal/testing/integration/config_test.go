@@ -183,7 +183,7 @@ func TestConfigThatCannotListen(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			cfg := testConfig(t, "")
-			cfg.ClusterKey = []byte("sixteen byte key")
+			cfg.ClusterKey, cfg.Bootstrap = []byte("sixteen byte key"), true
 			good := *cfg
 			c.change(cfg)
 			if err := refused(t, cfg, c.want); !strings.Contains(err.Error(), c.names) {

@@ -39,6 +39,7 @@ func TestReachableNodeNeedsAKey(t *testing.T) {
 				cfg := testConfig(t, "")
 				cfg.CopyCatDataDir = filepath.Join(cfg.CopyCatDataDir, "new")
 				cfg.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }
+				cfg.Bootstrap = true
 				expose(t, cfg)
 				return cfg
 			}
