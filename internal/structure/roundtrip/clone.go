@@ -10,7 +10,7 @@ import (
 func HasReferences[T any]() bool { return describe(reflect.TypeFor[T]()).holdsReference }
 
 // Clone returns a deep copy of a value, unexported fields included. It keeps what is compared by identity, or holds no data:
-// pointers that are errors, the keys of maps, functions, channels, and the structs of keptPackages.
+// pointers that are errors, the keys of maps, functions, channels, pointers to services, and the structs of keptPackages.
 func Clone[T any](value T) T {
 	new(cloner).unshare(reflect.ValueOf(&value).Elem())
 	return value
@@ -21,10 +21,23 @@ var keptPackages = []string{"context", "log", "log/slog", "os", "reflect", "rege
 
 func isKept(t reflect.Type) bool {
 	if t.Kind() == reflect.Pointer {
-		return t.Implements(reflect.TypeFor[error]()) || t.Elem().Kind() == reflect.Struct && isKept(t.Elem())
+		isStruct := t.Elem().Kind() == reflect.Struct
+		return t.Implements(reflect.TypeFor[error]()) || isStruct && (isKept(t.Elem()) || isService(t.Elem()))
 	}
 	isProtobuf := strings.HasPrefix(t.PkgPath(), "google.golang.org/protobuf/internal/")
 	return t.Kind() == reflect.Struct && (isProtobuf || slices.Contains(keptPackages, t.PkgPath()))
+}
+
+// isService reports whether a struct guards private data with a lock, as a sql.DB does. Other goroutines may be
+// changing that data, and JSON could not store it.
+func isService(t reflect.Type) bool {
+	var hasLock, hasPrivateData bool
+	for f := range t.Fields() {
+		isLock := isSync(f.Type) || f.Type.Kind() == reflect.Pointer && isSync(f.Type.Elem())
+		isPrivate := !f.IsExported() && !f.Anonymous && f.Tag.Get("json") != "-"
+		hasLock, hasPrivateData = hasLock || isLock, hasPrivateData || isPrivate && !isLock
+	}
+	return hasLock && hasPrivateData && !marshals(t)
 }
 
 func holdsReference(t reflect.Type) bool {

@@ -2,11 +2,13 @@ package roundtrip
 
 import (
 	"container/list"
+	"database/sql"
 	"io"
 	"math/big"
 	"net/netip"
 	"os"
 	"reflect"
+	"sync"
 	"testing"
 	"time"
 )
@@ -45,13 +47,26 @@ func TestCloneKeepsIdentities(t *testing.T) {
 		Addr netip.Addr
 		Type reflect.Type
 		Out  io.Writer
+		DB   *sql.DB
 	}
-	state := result{io.EOF, time.Now(), time.Local, netip.MustParseAddr("10.0.0.1"), reflect.TypeFor[int](), os.Stdout}
+	state := result{io.EOF, time.Now(), time.Local, netip.MustParseAddr("10.0.0.1"), reflect.TypeFor[int](), os.Stdout, new(sql.DB)}
 	if clone := Clone(state); clone != state {
 		t.Errorf("the clone is %v", clone)
 	}
 	if HasReferences[box[[2]time.Time]]() || !HasReferences[tags]() {
 		t.Error("HasReferences is wrong")
+	}
+}
+
+func TestCloneCopiesDataBesideALock(t *testing.T) {
+	state := new(struct {
+		mu    sync.Mutex
+		Names []string
+	})
+	state.mu.Lock()
+	defer state.mu.Unlock()
+	if Clone(state) == state {
+		t.Error("the pointer is kept")
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"math"
 	"math/big"
 	"reflect"
+	"slices"
 	"strconv"
 	"unicode/utf8"
 )
@@ -168,9 +169,8 @@ func (c *comparison) compareFields(t *typeInfo, a, b reflect.Value) *difference 
 		switch {
 		case f.IsExported():
 			d = c.compare(x, y)
-		case c.inside != nil, isInlined && c.rule != encodedOnly && describe(f.Type).decodes:
-			a, b = addressable(a), addressable(b)
-			d = c.compare(exposed(a.FieldByIndex(f.Index)), exposed(b.FieldByIndex(f.Index)))
+		case c.inside != nil, isInlined && c.rule != encodedOnly && holdsInlinedDecoder(f.Type):
+			d = c.compare(exposed(addressable(a).FieldByIndex(f.Index)), exposed(addressable(b).FieldByIndex(f.Index)))
 		case isInlined:
 			d = c.compare(x, y)
 		default:
@@ -182,6 +182,12 @@ func (c *comparison) compareFields(t *typeInfo, a, b reflect.Value) *difference 
 		}
 	}
 	return nil
+}
+
+// holdsInlinedDecoder reports whether a struct decodes itself, or embeds one that does. Its comparison reads unexported fields.
+func holdsInlinedDecoder(t reflect.Type) bool {
+	isOne := func(f reflect.StructField) bool { return f.Anonymous && holdsInlinedDecoder(f.Type) }
+	return describe(t).decodes || slices.ContainsFunc(describe(t).fields, isOne)
 }
 
 func (c *comparison) compareElements(a, b reflect.Value) *difference {

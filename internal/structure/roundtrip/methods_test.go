@@ -220,3 +220,14 @@ func TestEmbeddedPointerWithMethodsDoesNotPanic(t *testing.T) {
 		t.Error("Unmarshal succeeds")
 	}
 }
+
+// Neither type's methods are promoted, so JSON writes only the exported fields of both.
+func TestRivalEmbeddedMethodsAreNotTrusted(t *testing.T) {
+	type rivals struct {
+		deaf
+		forgetful
+	}
+	type outer struct{ rivals }
+	check(t, map[int]outer{1: {rivals{forgetful: forgetful{N: 1}}}}, kept, "")
+	check(t, map[int]outer{1: {rivals{deaf: deaf{1}}}}, altered, ".rivals.deaf.n")
+}
