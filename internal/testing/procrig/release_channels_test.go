@@ -35,6 +35,9 @@ func shareChannels(t *testing.T, old string, leader int) {
 	}
 	writeUntilSnapshot(r, s, writers...)
 	writers[1].Unsubscribe()
+	// If the stub has left with a request pending, a leader of 0.14 skips the oldest session, and would wait minutes for
+	// the readers that pause below. A snapshot ends that search.
+	awaitNewSnapshot(r, s)
 
 	// The handles load the release's snapshot.
 	handles := []*Subscription{upgraded.SubscribeAs(s, Handle), upgraded.SubscribeAs(s, WorkerQueue)}

@@ -10,6 +10,7 @@ import (
 )
 
 // The leader has no copy. It asks the oldest session, whose node has just been cut off, while another copy is at hand.
+// That copy then moves up in the order of candidates, and must not be skipped for a newer session that does not read.
 func TestProducerThatIsCutOffIsPassedOver(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -23,6 +24,14 @@ func TestProducerThatIsCutOffIsPassedOver(t *testing.T) {
 		writer := subscribe(t, other, api.SubscriptionConfig{Structure: s})
 		writer.propose("b", 1)
 		c.Wait(time.Minute, "the second session", func() bool { return writer.count() == 2 })
+		paused := newJournal(t)
+		paused.gate = make(chan struct{})
+		defer close(paused.gate)
+		paused.subscribe(other, api.SubscriptionConfig{Structure: s})
+		c.Wait(time.Minute, "the third session", func() bool {
+			st, _ := leader.Host.GroupStatus(s)
+			return st.Sessions == 3
+		})
 
 		for _, n := range []*rig.Node{leader, other} {
 			c.Net.Cut(n.ID, cutOff.ID)

@@ -36,7 +36,7 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 		} else if !d.requests.IsOverdue(g.state, g.now, patience) && !snapkeeper.ShouldReplaceProducer(g.state, d.candidates(g, nodes), &g.store.refusals) {
 			return
 		}
-		turn = snapkeeper.Turn{Attempt: r.Attempt + 1, Before: r.Session}
+		turn = snapkeeper.Turn{Attempt: r.Attempt + 1, Before: r.Session, WasAsked: g.store.refusals.WasAsked}
 	case !d.requests.IsNeeded(g.state, &g.snaps):
 		return
 	case mayPostpone && g.reclaim.Postpones(g.snapshotFacts(), g.state.Announced.Ref.Size), d.awaitsTransfers(g):

@@ -16,6 +16,8 @@ const makerLag = 256
 type Turn struct {
 	Attempt uint32
 	Before  uint64 // the session that was asked in vain in the attempt before; 0: none
+	// WasAsked reports whether a session has had a request for this snapshot. It may be nil at the first attempt.
+	WasAsked func(session uint64) bool
 }
 
 // Candidates says what a leader knows of the sessions that could produce a snapshot.
@@ -107,6 +109,13 @@ func chooseMaker(sessions []*grouplog.Session, nodes []api.Node, self id.Node, t
 		turns[c.node]++
 	}
 	slices.SortStableFunc(live, func(a, b candidate) int { return cmp.Compare(a.turn, b.turn) })
+	// When a session drops out, those after it move up, and the count of attempts alone would skip one of them.
+	isUnasked := func(c candidate) bool {
+		return turn.WasAsked != nil && c.session != turn.Before && !turn.WasAsked(c.session)
+	}
+	if i := slices.IndexFunc(live, isUnasked); i >= 0 {
+		return live[i].session, true
+	}
 	i := int(turn.Attempt) % len(live)
 	if live[i].session == turn.Before { // the order has changed, perhaps for the very reason that it has failed
 		i = (i + 1) % len(live)

@@ -68,3 +68,20 @@ func TestMakerIsNotAskedTwice(t *testing.T) {
 		}
 	}
 }
+
+// The first producer has unsubscribed, so the second attempt counts on in a shorter list.
+func TestSessionThatHasMovedUpIsNotSkipped(t *testing.T) {
+	t.Parallel()
+	self, a, b := fixture.NodeN(1), fixture.NodeN(2), fixture.NodeN(3)
+	nodes := []api.Node{{ID: self}, {ID: a}, {ID: b}}
+	sessions := []*grouplog.Session{{ID: 2, Node: b}, {ID: 3, Node: a}, {ID: 4, Node: a}}
+	asked := []uint64{1}
+	for attempt := range uint32(3) {
+		turn := Turn{Attempt: attempt + 1, Before: asked[attempt], WasAsked: func(s uint64) bool { return slices.Contains(asked, s) }}
+		maker, _ := chooseMaker(sessions, nodes, self, turn, nil, noneUnwell)
+		asked = append(asked, maker)
+	}
+	if want := []uint64{1, 2, 3, 4}; !slices.Equal(asked, want) {
+		t.Errorf("asked %v, want %v", asked, want)
+	}
+}

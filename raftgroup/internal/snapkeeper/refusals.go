@@ -138,6 +138,9 @@ func (rs *Refusals) IsRefused(st *grouplog.State) bool {
 // HasRefused reports whether a session has refused any request since the last snapshot.
 func (rs *Refusals) HasRefused(session uint64) bool { return rs.responseOf(session).refused != 0 }
 
+// WasAsked reports whether a session has had a request since the last snapshot.
+func (rs *Refusals) WasAsked(session uint64) bool { return rs.responseOf(session).asked != 0 }
+
 func (rs *Refusals) responseOf(session uint64) response {
 	if rs.search == nil {
 		return response{}
