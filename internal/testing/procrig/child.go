@@ -262,7 +262,7 @@ func (c *child) start(q startRequest) (any, error) {
 	node, err := newNode(q.Credentials, &copycat.Config{
 		Hostname: q.Hostname, BindAddress: q.BindAddress, CopyCatPort: q.CopyCatPort, GossipPort: q.GossipPort,
 		CopyCatDataDir: q.DataDir, PeersToContact: q.Peers, DataCenter: q.DataCenter, JoinTimeout: join, ReplaceAfter: replaceAfter,
-		SnapshotEntries: q.SnapshotEntries, Profile: copycat.Local, Bootstrap: q.Bootstrap, NonVoting: q.NonVoting, SinglePort: q.SinglePort, SecurityMode: copycat.SecurityMode(q.SecurityMode),
+		SnapshotEntries: q.SnapshotEntries, Profile: copycat.Local, Bootstrap: q.Bootstrap, Insecure: q.Insecure, NonVoting: q.NonVoting, SinglePort: q.SinglePort, SecurityMode: copycat.SecurityMode(q.SecurityMode),
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelInfo})),
 	})
 	if err != nil {

@@ -230,7 +230,7 @@ func (n *Node) TryStart() error {
 		Hostname: n.front.ip, BindAddress: n.back.ip, CopyCatPort: int(n.front.copycat), GossipPort: int(n.front.gossip),
 		DataDir: n.Dir, DataCenter: n.DataCenter, NonVoting: n.NonVoting, Credentials: n.Credentials, SinglePort: n.SinglePort, SecurityMode: n.SecurityMode,
 		JoinTimeout: cmp.Or(n.JoinTimeout, time.Minute).String(), SnapshotEntries: r.opt.SnapshotEntries,
-		Bootstrap: n.Bootstrap, ReplaceAfter: r.opt.ReplaceAfter, History: r.historyFile(n.Number, p.number), Stalls: r.stallsFile(n.Number, p.number), Node: n.Number, Process: p.number,
+		Bootstrap: n.Bootstrap, Insecure: r.opt.Insecure, ReplaceAfter: r.opt.ReplaceAfter, History: r.historyFile(n.Number, p.number), Stalls: r.stallsFile(n.Number, p.number), Node: n.Number, Process: p.number,
 	}
 	if n.SinglePort {
 		q.CopyCatPort = q.GossipPort // the one front that forwards UDP too

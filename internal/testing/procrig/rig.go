@@ -47,6 +47,8 @@ type Options struct {
 	Direct bool
 	// SharedKey gives all nodes one cluster key. Nodes of different releases need it, because their defaults differ.
 	SharedKey bool
+	// Insecure is Config.Insecure of all nodes.
+	Insecure bool
 	// Link is how all links behave without a fault.
 	Link netproxy.Link
 	// Tap sees the TCP traffic between the nodes. See netproxy.Config.

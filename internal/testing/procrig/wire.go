@@ -34,6 +34,7 @@ type startRequest struct {
 	NonVoting       bool                    `json:",omitempty"`
 	Credentials     copycat.CredentialFiles `json:",omitzero"`
 	SinglePort      bool                    `json:",omitempty"`
+	Insecure        bool                    `json:",omitempty"`
 	SecurityMode    string                  `json:",omitempty"`
 	Bootstrap       bool                    `json:",omitempty"` // likewise
 	JoinTimeout     string
