@@ -52,7 +52,10 @@ func TestOldHandleOfAMapErasesNoField(t *testing.T) {
 			"a move":      {true, afterGet(func(tx *txn, a oldAccount) error { return errors.Join(tx.Delete("amy"), tx.Put("bob", a)) })},
 			"Range and Put": {true, func(m *kv.Map[oldAccount], _ uint64) error {
 				return m.Txn(ctx, func(tx *txn) error {
-					for e := range tx.Range(kv.Prefix("a")) {
+					for e, err := range tx.Range(kv.Prefix("a")) {
+						if err != nil {
+							continue // it leaves a value that it cannot decode
+						}
 						_ = tx.Put(e.Key, e.Value) // the transaction returns the error
 					}
 					return nil
