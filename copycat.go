@@ -218,7 +218,7 @@ type CopyCat interface {
 	//   - An empty slice is a valid change. A nil is refused with ErrNilProposal.
 	//   - A send blocks while more than Config.WindowBytes are pending. Pending changes need a quorum to commit, but
 	//     no reader, so you may send before your loop starts, and from the loop.
-	//   - The channel has no buffer, so a select with a default case often fails although there is room. Use a timeout.
+	//   - The channel has no buffer, so a select with a default case often fails even when nothing is pending. Use a timeout.
 	//
 	// The commit channel delivers the changes of all subscribers, in one order:
 	//

@@ -239,7 +239,7 @@ func TestShutdownAmidSubscribers(t *testing.T) {
 						}
 						select {
 						case propose <- []byte("y"):
-						default:
+						case <-time.After(time.Second): // the subscription has ended
 						}
 						if k == 0 { // stays
 							begun <- struct{}{}
