@@ -65,7 +65,7 @@ func dialAsUser(ctx context.Context, address string, certificates *tls.Config) (
 	key, err := userkey.Stored()
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%w: %w", errCredentials, err)
+		return nil, fmt.Errorf("%w (%w)", errAnonymous, err)
 	case key == nil:
 		return nil, notThisUsers
 	}

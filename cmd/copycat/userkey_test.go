@@ -17,8 +17,8 @@ func serveWithHome(t *testing.T, home string, flags ...string) string {
 	t.Helper()
 	self, err := os.Executable()
 	noError(t, err)
-	cmd := exec.CommandContext(t.Context(), self, append([]string{"serve", "-dir", t.TempDir(), "-port", "0", "-gossip-port", "0"}, flags...)...)
-	cmd.Env = append(os.Environ(), asCommand+"=1", "HOME="+home, testenv.ConfigDirVariable()+"="+home)
+	cmd := exec.CommandContext(t.Context(), self, append([]string{"serve", "-port", "0", "-gossip-port", "0"}, flags...)...)
+	cmd.Env = append(os.Environ(), asCommand+"=1", "COPYCAT_DIR="+t.TempDir(), "HOME="+home, testenv.ConfigDirVariable()+"="+home)
 	stdin, err := cmd.StdinPipe()
 	noError(t, err)
 	var said strings.Builder
@@ -42,6 +42,19 @@ func TestSecondProcessWithoutAHomeIsToldWhy(t *testing.T) {
 		if said := serveWithHome(t, "", "-peers", peer, "-join-timeout", "1h", flag); !strings.Contains(said, "only with nodes of its own process") {
 			t.Errorf("%s: %s", flag, said)
 		}
+	}
+}
+
+func TestMemberThatRestartsWithoutAHomeIsToldWhy(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	first, dir := start(t, &copycat.Config{CopyCatDataDir: t.TempDir(), Profile: copycat.Local}), t.TempDir()
+	peer := first.Status().GossipAddress
+	second := start(t, &copycat.Config{CopyCatDataDir: dir, Profile: copycat.Local, PeersToContact: []string{peer}})
+	await(t, second, "a replica of the catalog", func(s copycat.Status) bool { return len(s.Structures) > 0 })
+	second.Shutdown()
+	if said := serveWithHome(t, "", "-dir", dir, "-peers", peer); !strings.Contains(said, "only with nodes of its own process") {
+		t.Error(said)
 	}
 }
 

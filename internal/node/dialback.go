@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 )
 
@@ -20,10 +21,12 @@ const (
 )
 
 // awaitDialBack waits until another node has connected, if Hostname is in doubt: the peers look it up for themselves,
-// and this node is new or cannot resolve it. The peers answer on connections that they dial, so a node with a wrong
-// name would serve nothing. If no peer answers a call, nobody can tell, and the node starts.
-func (n *Node) awaitDialBack(isNew bool) error {
-	if isInDoubt := n.isDialedByName() && (isNew || n.unresolved != nil); !isInDoubt {
+// and have never reached this node, or the node cannot resolve it. The peers answer on connections that they dial, so
+// a node with a wrong name would serve nothing. If no peer answers a call, nobody can tell, and the node starts.
+func (n *Node) awaitDialBack(self datadir.Identity) error {
+	isNew := self.Cluster.IsZero()
+	wasNeverReached := isNew || self.Unreached
+	if isInDoubt := n.isDialedByName() && (wasNeverReached || n.unresolved != nil); !isInDoubt {
 		return nil
 	}
 	defer n.warnWhileWaiting()()
@@ -40,8 +43,14 @@ func (n *Node) awaitDialBack(isNew bool) error {
 		if latest := n.askToDialBack(ctx, round); latest != "" {
 			report = latest
 		}
-		if n.transport.HasInbound() || report == "" {
+		switch {
+		case n.transport.HasInbound():
+			return n.recordUnreached(false)
+		case report == "":
 			return n.ctx.Err()
+		}
+		if err := n.recordUnreached(wasNeverReached); err != nil {
+			return err
 		}
 		select {
 		case <-time.After(dialBackPause):
@@ -53,6 +62,14 @@ func (n *Node) awaitDialBack(isNew bool) error {
 	}
 	return fault.Config("no peer has reached this node at its Hostname %q within %s: %s; correct Hostname and the advertised port, or the name's DNS record",
 		n.config.Hostname, n.config.JoinTimeout, report)
+}
+
+// recordUnreached keeps the doubt for the next start, which a supervisor may begin at once.
+func (n *Node) recordUnreached(unreached bool) error {
+	if n.stores.Dir.Identity().Unreached == unreached {
+		return nil
+	}
+	return n.stores.Dir.Change(func(i *datadir.Identity) { i.Unreached = unreached })
 }
 
 // askToDialBack returns what one of the peers reports, or "" if none answers. Each round asks other peers.

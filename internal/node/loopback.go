@@ -40,12 +40,23 @@ func (n *Node) userKeyAdvice() string {
 
 // userKeyRefusal returns an error if the node uses its user's key, and a peer has another one or none.
 func (n *Node) userKeyRefusal() error {
+	if n.userKey == nil {
+		return nil
+	}
 	conflicts := n.peers.Gossip().Conflicts()
 	i := slices.IndexFunc(conflicts, func(c gossip.Conflict) bool { return c.Kind == gossip.OtherKey })
-	if n.userKey == nil || i < 0 {
+	if i < 0 {
 		return nil
 	}
 	return fmt.Errorf("%w: the node at %s has another key, or none; %s", gossip.ErrNoCluster, conflicts[i].Address, n.userKey.Advice())
+}
+
+// checkUnsharedKey refuses a member whose key no other process has, if it has found only peers that refuse that key.
+func (n *Node) checkUnsharedKey() error {
+	if n.userKey == nil || n.userKey.Unshared == nil || len(n.peers.Live()) > 0 {
+		return nil
+	}
+	return n.userKeyRefusal()
 }
 
 // watchingUserKey calls wait, which looks for the cluster, and logs a refusal of the user's key meanwhile. If no other

@@ -40,9 +40,7 @@ func TestNodeThatNoPeerReachesByNameDoesNotStart(t *testing.T) {
 					}
 				}
 				refused()
-				if !resolvesItself {
-					refused() // as a supervisor restarts it
-				}
+				refused() // as a supervisor restarts it
 				repair()
 				noErrors(t, c.Start(added))
 				waitStatus(t, c.Node(added), "three healthy nodes", func(s copycat.Status) bool { return alive(s) == 3 && len(s.Conditions) == 0 })

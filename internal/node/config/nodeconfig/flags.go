@@ -73,7 +73,7 @@ func (v *flagValues) settings() []setting.Setting {
 		setting.Bool("single-port", &v.SinglePort, "gossip on -port too, without UDP; -peers then name that port, and -host may lead to a proxy"),
 		setting.String("dir", &v.CopyCatDataDir, "data `directory`"),
 		{Name: "peers", List: true, Default: strings.Join(v.PeersToContact, ","), Parse: v.parsePeers,
-			Usage: "gossip `addresses` of other nodes, separated by commas or spaces; without any, a new node creates a cluster"},
+			Usage: "gossip `addresses` of all voting nodes, separated by commas or spaces; without any, a new node on loopback creates a cluster, and any other needs -bootstrap"},
 		setting.Bool("bootstrap", &v.Bootstrap, "create a cluster if no peer answers; set it on one node only"),
 		setting.Number("bootstrap-expect", &v.BootstrapExpect, "`number` of voting nodes in -peers that found a cluster together; set it on all nodes"),
 		setting.Duration("join-timeout", &v.JoinTimeout, "`time` to wait for a peer at startup, and for the creation of a structure (default 30s)"),

@@ -39,7 +39,8 @@ func (k *Key) Advice() string {
 			"give all nodes the same ClusterKey (copycat keygen), or a writable home directory", k.Unshared)
 	}
 	return fmt.Sprintf("this node has no ClusterKey, so it connects only with nodes that also use its user's key in %s: "+
-		"give nodes of different users the same ClusterKey (copycat keygen), and restart all nodes together to add one or to upgrade from release 0.14", k.path)
+		"give nodes of different users the same ClusterKey (copycat keygen), set Insecure on all nodes or on none, "+
+		"and restart all nodes together to add a key or to upgrade from release 0.14", k.path)
 }
 
 // processKey is also what a new file gets, so that the nodes which this process has started without a file still match.
@@ -113,7 +114,7 @@ func read(path string) (*Key, error) {
 	key, err := decode(path)
 	if err != nil {
 		return nil, fault.Config("the user's key file %s, which a node without a ClusterKey uses: %w; "+
-			"correct the file, or stop this user's nodes and delete it, or set a ClusterKey", path, err)
+			"correct that, or set a ClusterKey; the file's owner may delete it while none of that user's nodes runs", path, err)
 	}
 	return &Key{Bytes: key, path: path}, nil
 }
@@ -143,6 +144,9 @@ func decode(path string) ([]byte, error) {
 
 // create links a complete file into place, so that processes which start together agree on one key.
 func create(path string) error {
+	if err := checkMayCreate(path); err != nil {
+		return err
+	}
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}

@@ -154,3 +154,14 @@ func TestHoldWritesNothingAndKeepsOneKey(t *testing.T) {
 		t.Error("the stored key is not used")
 	}
 }
+
+func TestRootCreatesNothingInAnotherUsersHome(t *testing.T) {
+	newHome(t)
+	if err := os.Chown(os.Getenv("HOME"), 65534, 65534); err != nil || os.Geteuid() != 0 {
+		t.Skipf("needs root: %v", err)
+	}
+	key := get(t)
+	if files, _ := os.ReadDir(os.Getenv("HOME")); key.Unshared == nil || len(files) > 0 {
+		t.Errorf("unshared: %v, files: %v", key.Unshared, files)
+	}
+}
