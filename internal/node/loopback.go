@@ -77,7 +77,7 @@ func (n *Node) watchingUserKey(wait func() error) error {
 		case refusal == nil:
 		case n.userKey.Unshared != nil:
 			n.cancel()
-			<-done
+			n.log.Debug("the search for the cluster has ended", "error", <-done)
 			return refusal
 		default:
 			n.log.Warn("no cluster yet", "cause", refusal)
