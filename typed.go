@@ -27,7 +27,15 @@ var ErrCopyIncomplete = fault.ErrCopyIncomplete
 // To import a state, encode it with the StateCodec, and pass the bytes to [CreateFromSnapshot].
 type TypedMachine[S, C, R any] struct {
 	// Apply makes one change, under the rules of StateMachine.Apply. c.First and c.Position are its own.
-	// The result may refer to the state: Propose returns a deep copy of it, in which errors keep their identity.
+	//
+	// The result may refer to the state: Propose returns a deep copy of it, whose mutexes are unlocked. These parts are not
+	// copied, so the caller must not change state that it reaches through them:
+	//   - errors that are pointers or other comparable values, so that errors.Is finds a sentinel;
+	//   - functions, channels, unsafe and atomic pointers, sockets, and the structs of the packages context, log, log/slog,
+	//     os, reflect, regexp, sync, time, unique and weak, except that a *time.Time is copied;
+	//   - a pointer to a struct with a sync.WaitGroup or sync.Cond;
+	//   - a pointer to a struct with a lock and unexported fields, such as a sql.DB. It is copied if it has a method that
+	//     encodes it as JSON or text, or if it has exported fields and the others hold only numbers, booleans and strings.
 	Apply func(state *S, change C, c Commit) R
 	// Initial returns the state of a new structure. The default is the zero value. With JSON, a field that a snapshot
 	// lacks is restored as zero, except that a map is made if Initial makes it. A field tagged `json:"-"` is always zero.

@@ -25,7 +25,7 @@ type (
 
 func expectFrozenKept(t *testing.T, what string, err error) {
 	t.Helper()
-	if !errors.Is(err, structures.ErrUnknownField) || !strings.Contains(err.Error(), `"Frozen"`) {
+	if !errors.Is(err, structures.ErrUnknownField) || !strings.Contains(err.Error(), `"Frozen"`) || !strings.Contains(err.Error(), "omitzero") {
 		t.Errorf("%s returns %v", what, err)
 	}
 }

@@ -1,18 +1,33 @@
 package roundtrip
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
+	"sort"
 	"strings"
+	"sync"
+	"time"
+	"unsafe"
 )
 
 // HasReferences reports whether Clone has anything to do for a type.
 func HasReferences[T any]() bool { return describe(reflect.TypeFor[T]()).holdsReference }
 
-// Clone returns a deep copy of a value, unexported fields included. It keeps what is compared by identity, or holds no data:
-// pointers that are errors, the keys of maps, functions, channels, pointers to services, and the structs of keptPackages.
+// Clone returns a deep copy of a value, unexported fields included. References to the same memory, or to a part of it,
+// stay so in the copy, and its mutexes are unlocked. It keeps what is compared by identity, or holds no data: comparable
+// errors, functions, channels, unsafe pointers, pointers to services, and the structs of keptPackages.
 func Clone[T any](value T) T {
-	new(cloner).unshare(reflect.ValueOf(&value).Elem())
+	c, root := cloner{seen: make(map[reference]reflect.Value)}, reflect.ValueOf(&value).Elem()
+	eachReference(root, c.collect)
+	c.mergeBlocks()
+	for i := range c.blocks {
+		c.blocks[i].copy()
+	}
+	for _, b := range c.blocks {
+		eachInElements(b.elements, c.redirect)
+	}
+	eachReference(root, c.redirect)
 	return value
 }
 
@@ -20,29 +35,53 @@ func Clone[T any](value T) T {
 var keptPackages = []string{"context", "log", "log/slog", "os", "reflect", "regexp", "sync", "time", "unique", "weak"}
 
 func isKept(t reflect.Type) bool {
+	if maybeSentinel := t.Kind() != reflect.Interface && t.Comparable() && t.Implements(reflect.TypeFor[error]()); maybeSentinel {
+		return true
+	}
 	if t.Kind() == reflect.Pointer {
-		isStruct := t.Elem().Kind() == reflect.Struct
-		return t.Implements(reflect.TypeFor[error]()) || isStruct && (isKept(t.Elem()) || isService(t.Elem()))
+		mayBeHandle := t.Elem().Kind() == reflect.Struct && t.Elem() != reflect.TypeFor[time.Time]()
+		return mayBeHandle && (isKept(t.Elem()) || isService(t.Elem()))
 	}
 	isProtobuf := strings.HasPrefix(t.PkgPath(), "google.golang.org/protobuf/internal/")
 	return t.Kind() == reflect.Struct && (isProtobuf || slices.Contains(keptPackages, t.PkgPath()))
 }
 
-// isService reports whether a struct guards private data with a lock, as a sql.DB does. Other goroutines may be
-// changing that data, and JSON could not store it.
+// waitedOn are the types whose copy nobody would signal.
+var waitedOn = []reflect.Type{reflect.TypeFor[sync.WaitGroup](), reflect.TypeFor[sync.Cond](), reflect.TypeFor[*sync.Cond]()}
+
+// isService reports whether a struct is a socket, is waited on, or guards private data with a lock, as a sql.DB does. Other
+// goroutines may be changing that data, and JSON could not store it. Private flags and numbers beside exported data do not count.
 func isService(t reflect.Type) bool {
-	var hasLock, hasPrivateData bool
+	var hasLock, hasExported, hasPrivate, hasPrivateReference bool
 	for f := range t.Fields() {
-		isLock := isSync(f.Type) || f.Type.Kind() == reflect.Pointer && isSync(f.Type.Elem())
-		isPrivate := !f.IsExported() && !f.Anonymous && f.Tag.Get("json") != "-"
-		hasLock, hasPrivateData = hasLock || isLock, hasPrivateData || isPrivate && !isLock
+		switch {
+		case f.Type.PkgPath() == "internal/poll" || slices.Contains(waitedOn, f.Type):
+			return true
+		case isSync(f.Type) || f.Type.Kind() == reflect.Pointer && isSync(f.Type.Elem()):
+			hasLock = true
+		case f.IsExported():
+			hasExported = true
+		case !f.Anonymous && f.Tag.Get("json") != "-":
+			hasPrivate, hasPrivateReference = true, hasPrivateReference || holds(f.Type, refers)
+		}
 	}
-	return hasLock && hasPrivateData && !marshals(t)
+	isOpaque := hasPrivateReference || hasPrivate && !hasExported
+	return hasLock && isOpaque && !marshals(t)
 }
 
+func refers(t reflect.Type) bool {
+	kinds := []reflect.Kind{reflect.Pointer, reflect.UnsafePointer, reflect.Map, reflect.Slice, reflect.Interface, reflect.Chan, reflect.Func}
+	return slices.Contains(kinds, t.Kind())
+}
+
+func isMutex(t reflect.Type) bool {
+	return t == reflect.TypeFor[sync.Mutex]() || t == reflect.TypeFor[sync.RWMutex]()
+}
+
+// holdsReference counts a mutex too, because Clone has to unlock its copy.
 func holdsReference(t reflect.Type) bool {
 	if isKept(t) {
-		return false
+		return isMutex(t)
 	}
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Map, reflect.Slice, reflect.Interface:
@@ -59,93 +98,148 @@ func holdsReference(t reflect.Type) bool {
 	return false
 }
 
-// cloner remembers its copies, so that cycles end, and two references to one object stay so.
-type cloner struct{ copies map[reference]reflect.Value }
-
-// unshare replaces all that v refers to by copies. v has an address.
-func (c *cloner) unshare(v reflect.Value) {
+// eachReference visits the mutexes in v, and its pointers, maps, slices and interfaces that are not nil. v has an address.
+func eachReference(v reflect.Value, visit func(reflect.Value)) {
 	if !describe(v.Type()).holdsReference {
 		return
 	}
-	switch v = exposed(v); v.Kind() {
-	case reflect.Struct:
+	switch v = exposed(v); {
+	case isMutex(v.Type()):
+		visit(v)
+	case v.Kind() == reflect.Struct:
 		for i := range v.NumField() {
-			c.unshare(v.Field(i))
+			eachReference(v.Field(i), visit)
 		}
-	case reflect.Array:
-		c.unshareElements(v)
-	case reflect.Interface:
-		if !v.IsNil() {
-			v.Set(c.copyOf(v.Elem()))
-		}
-	default:
-		if !v.IsNil() {
-			v.Set(c.copyTarget(v))
+	case v.Kind() == reflect.Array:
+		eachInElements(v, visit)
+	case !v.IsNil():
+		visit(v)
+	}
+}
+
+func eachInElements(v reflect.Value, visit func(reflect.Value)) {
+	if describe(v.Type().Elem()).holdsReference {
+		for i := range v.Len() {
+			eachReference(v.Index(i), visit)
 		}
 	}
 }
 
-func (c *cloner) unshareElements(v reflect.Value) {
-	for i := range v.Len() {
-		c.unshare(v.Index(i))
-	}
-}
-
-// copyOf takes the content of an interface or a value of a map, which have no address.
-func (c *cloner) copyOf(v reflect.Value) reflect.Value {
+// eachInCopy takes the content of an interface or a map, which has no address. It visits a shallow copy, and returns that.
+func eachInCopy(v reflect.Value, visit func(reflect.Value)) reflect.Value {
 	if describe(v.Type()).holdsReference {
 		v = addressable(v)
-		c.unshare(v)
+		eachReference(v, visit)
 	}
 	return v
 }
 
-// copyTarget returns a new pointer, map or slice.
-func (c *cloner) copyTarget(old reflect.Value) reflect.Value {
-	if made, ok := c.copies[referenceOf(old)]; ok {
-		return made
+// cloner collects all the memory of a value before it copies any, because a pointer to a field or an element
+// may come before the reference to the whole.
+type cloner struct {
+	blocks []block
+	seen   map[reference]reflect.Value // ends cycles, and has the copy of a map once that is made
+}
+
+// block is memory that is copied in one piece.
+type block struct {
+	span
+	elements reflect.Value // a slice that begins at start; after copy, the new memory
+}
+
+// targetOf returns the elements of a slice, or what a pointer refers to as a slice of one.
+func targetOf(v reflect.Value) block {
+	if v.Kind() == reflect.Pointer {
+		v = reflect.SliceAt(v.Type().Elem(), v.UnsafePointer(), 1)
 	}
-	var made reflect.Value
-	switch t := old.Type(); t.Kind() {
-	case reflect.Pointer:
-		made = reflect.New(t.Elem())
-		made.Elem().Set(old.Elem())
-		c.rememberFields(old.Elem(), made.Elem())
-		c.remember(old, made)
-		c.unshare(made.Elem())
+	return block{span{v.Pointer(), v.Pointer() + uintptr(v.Len())*v.Type().Elem().Size()}, v}
+}
+
+// copy takes an array as its elements, because slices that overlap it may have extended the block by some of them.
+func (b *block) copy() {
+	t := b.elements.Type().Elem()
+	for t.Kind() == reflect.Array {
+		t = t.Elem()
+	}
+	old := reflect.SliceAt(t, b.elements.UnsafePointer(), int((b.end-b.start)/t.Size()))
+	b.elements = reflect.MakeSlice(old.Type(), old.Len(), old.Len())
+	reflect.Copy(b.elements, old)
+}
+
+// collect notes the memory that a reference leads to.
+func (c *cloner) collect(v reflect.Value) {
+	switch v.Kind() {
+	case reflect.Interface:
+		eachInCopy(v.Elem(), c.collect)
 	case reflect.Map:
-		made = reflect.MakeMapWithSize(t, old.Len())
-		c.remember(old, made)
-		for key, value := range old.Seq2() {
-			made.SetMapIndex(key, c.copyOf(value))
+		if c.isFirstVisit(v) {
+			for key, value := range v.Seq2() {
+				eachInCopy(key, c.collect)
+				eachInCopy(value, c.collect)
+			}
 		}
-	default:
-		made = reflect.MakeSlice(t, old.Len(), old.Len())
-		reflect.Copy(made, old)
-		if describe(t.Elem()).holdsReference {
-			c.remember(old, made)
-			c.unshareElements(made)
+	case reflect.Pointer, reflect.Slice:
+		if b := targetOf(v); b.start < b.end && c.isFirstVisit(v) {
+			c.blocks = append(c.blocks, b)
+			eachInElements(b.elements, c.collect)
+		}
+	}
+}
+
+func (c *cloner) isFirstVisit(v reflect.Value) bool {
+	_, seen := c.seen[referenceOf(v)]
+	c.seen[referenceOf(v)] = reflect.Value{}
+	return !seen
+}
+
+// mergeBlocks sorts the blocks, and joins those that overlap. The outermost one gives the result its type.
+func (c *cloner) mergeBlocks() {
+	slices.SortFunc(c.blocks, func(a, b block) int { return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(b.end, a.end)) })
+	merged := c.blocks[:0]
+	for _, b := range c.blocks {
+		if last := len(merged) - 1; last >= 0 && b.start < merged[last].end {
+			merged[last].end = max(merged[last].end, b.end)
+		} else {
+			merged = append(merged, b)
+		}
+	}
+	c.blocks = merged
+}
+
+// redirect changes a reference in the copy from the old memory to the new.
+func (c *cloner) redirect(v reflect.Value) {
+	switch v.Kind() {
+	case reflect.Struct: // a mutex
+		v.SetZero()
+	case reflect.Interface:
+		v.Set(eachInCopy(v.Elem(), c.redirect))
+	case reflect.Map:
+		v.Set(c.copyMap(v))
+	case reflect.Pointer:
+		v.Set(reflect.NewAt(v.Type().Elem(), c.newAddress(v)))
+	case reflect.Slice: // without spare capacity, so that append never writes to the old memory
+		v.Set(reflect.SliceAt(v.Type().Elem(), c.newAddress(v), v.Len()))
+	}
+}
+
+// newAddress returns the old address if no block has it, as for an empty slice.
+func (c *cloner) newAddress(v reflect.Value) unsafe.Pointer {
+	old := v.Pointer()
+	i := sort.Search(len(c.blocks), func(i int) bool { return old < c.blocks[i].end })
+	if i == len(c.blocks) || old < c.blocks[i].start {
+		return v.UnsafePointer()
+	}
+	return unsafe.Add(c.blocks[i].elements.UnsafePointer(), old-c.blocks[i].start)
+}
+
+func (c *cloner) copyMap(old reflect.Value) reflect.Value {
+	made := c.seen[referenceOf(old)]
+	if !made.IsValid() {
+		made = reflect.MakeMapWithSize(old.Type(), old.Len())
+		c.seen[referenceOf(old)] = made
+		for key, value := range old.Seq2() {
+			made.SetMapIndex(eachInCopy(key, c.redirect), eachInCopy(value, c.redirect))
 		}
 	}
 	return made
-}
-
-func (c *cloner) remember(old, made reflect.Value) {
-	if c.copies == nil {
-		c.copies = make(map[reference]reflect.Value)
-	}
-	c.copies[referenceOf(old)] = made
-}
-
-// rememberFields keeps the pointers to a struct within a struct, such as those to the root of a list.List.
-func (c *cloner) rememberFields(old, made reflect.Value) {
-	if old.Kind() != reflect.Struct {
-		return
-	}
-	for i := range old.NumField() {
-		if f := old.Field(i); f.Kind() == reflect.Struct && describe(f.Type()).holdsReference {
-			c.remember(f.Addr(), exposed(made.Field(i)).Addr())
-			c.rememberFields(f, made.Field(i))
-		}
-	}
 }

@@ -37,8 +37,8 @@ func (v Values[T]) CheckRewrite(stored []byte) error {
 	if !found || !v.decodes(stored) {
 		return nil
 	}
-	return fmt.Errorf("%w: %.200q; leave the value to a newer version, or open the structure WithDiscardUnknown to remove the field",
-		structures.ErrUnknownField, field)
+	return fmt.Errorf("%w: %.200q; leave the value to a newer version, or open the structure WithDiscardUnknown to remove the field; "+
+		"if the field is new and still unset, tag it omitzero in the newer version", structures.ErrUnknownField, field)
 }
 
 func (v Values[T]) decodes(stored []byte) bool {
