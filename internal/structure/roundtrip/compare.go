@@ -98,7 +98,7 @@ func (c *comparison) comparePointers(a, b reflect.Value) *difference {
 	case a.IsNil():
 		return differs(c.rule != sameState || isBlank(b, nil), errLost)
 	case b.IsNil():
-		return differs(c.rule == sameData && isBlank(a.Elem(), nil), errLost)
+		return differs(c.rule == sameData && (isBlank(a.Elem(), nil) || isNull(a.Elem())), errLost)
 	case c.inside != nil && !c.inside.enter(a, b):
 		return nil
 	case c.inside != nil && c.pointers > maxPointers: // a long linked list would exhaust the stack
@@ -167,6 +167,7 @@ func (c *comparison) compareFields(t *typeInfo, a, b reflect.Value) *difference 
 		isInlined := f.Anonymous && reflect.Indirect(x).Kind() == reflect.Struct
 		var d *difference
 		switch {
+		case c.inside != nil && isIdleEscaping(f, a, b):
 		case f.IsExported():
 			d = c.compare(x, y)
 		case c.inside != nil, isInlined && c.rule != encodedOnly && holdsInlinedDecoder(f.Type):

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"math"
+	"net/url"
 	"reflect"
 	"strconv"
 	"strings"
@@ -17,7 +18,7 @@ import (
 //
 // A false alarm stops all snapshots, so it ignores what can differ between equal copies, or between two versions of a program:
 // fields that are zero or empty, the order of fields and the case of their names, pointers, the types of numbers, time zones,
-// and the order in which a type's own method writes. Releases compare their digests with each other, so the function must not change.
+// and what a type's own method adds or reorders. Releases compare their digests with each other, so the function must not change.
 func Digest[S any](state *S) (sum uint64, ok bool) {
 	var d digester
 	sum = d.of(reflect.ValueOf(state).Elem(), 0)
@@ -29,20 +30,26 @@ const maxDigestDepth = 2000
 type digester struct{ tooDeep bool }
 
 // of returns 0 for a value that holds no data.
-func (d *digester) of(v reflect.Value, depth int) (sum uint64) {
+func (d *digester) of(v reflect.Value, depth int) uint64 {
 	if d.tooDeep = d.tooDeep || depth > maxDigestDepth; d.tooDeep || !v.IsValid() {
 		return 0
 	}
 	t := describe(v.Type())
 	if t.encodes && t.decodes {
-		return digestSelfEncoded(t, v)
+		return d.ofSelfEncoded(t, v, depth)
 	}
+	return d.ofKind(t, v, depth)
+}
+
+func (d *digester) ofKind(t *typeInfo, v reflect.Value, depth int) (sum uint64) {
 	switch v.Kind() {
 	case reflect.Pointer, reflect.Interface:
 		return d.of(v.Elem(), depth+1)
 	case reflect.Struct:
 		for _, f := range t.members {
-			sum += digestMember(f.name, d.of(fieldAt(v, f.index), depth+1))
+			if !isEscapingHint(v, f) {
+				sum += digestMember(f.name, d.of(fieldAt(v, f.index), depth+1))
+			}
 		}
 	case reflect.Map:
 		for key, value := range v.Seq2() {
@@ -62,6 +69,15 @@ func (d *digester) of(v reflect.Value, depth int) (sum uint64) {
 		return digestScalar(v)
 	}
 	return sum
+}
+
+// isEscapingHint reports whether a member of a struct is a field of a URL that a restore may drop: see isIdleEscaping.
+func isEscapingHint(v reflect.Value, f field) bool {
+	if !isEscapingName(f.name) {
+		return false
+	}
+	owner := reflect.Indirect(fieldAt(v, f.index[:len(f.index)-1]))
+	return owner.IsValid() && owner.Type() == reflect.TypeFor[url.URL]()
 }
 
 func (d *digester) ofElements(v reflect.Value, depth int) (sum uint64) {
@@ -124,30 +140,64 @@ func mix(a, b uint64) uint64 {
 	return scramble(scramble(a) + b)
 }
 
-func digestSelfEncoded(t *typeInfo, v reflect.Value) uint64 {
+// ofSelfEncoded hashes a value that is written as one string or number by that, which is the same for all its representations.
+// It hashes any other by its fields, because a method may add members that it does not read back, such as an age.
+func (d *digester) ofSelfEncoded(t *typeInfo, v reflect.Value, depth int) uint64 {
 	switch {
 	case !v.CanInterface(): // the encoder skips it too
 		return 0
 	case t.isTime:
 		return digestTime(timeOf(v))
 	}
-	if sum := digestOwnJSON(v); sum != t.zeroDigest() {
+	v = addressable(v)
+	if v.Kind() == reflect.Map {
+		return d.ofContent(t, v, depth)
+	}
+	data, err := encode(v.Addr().Interface())
+	if err != nil {
+		return 0
+	}
+	if isComposite := data[0] == '{' || data[0] == '['; isComposite && v.Type() != reflect.TypeFor[json.RawMessage]() {
+		return d.ofContent(t, v, depth)
+	}
+	if sum := digestWritten(v, data); sum != t.zeroDigest() {
 		return sum
 	}
 	return 0
 }
 
+// ofContent includes the unexported fields of v, without their names. A restore brings them back, or the snapshot is refused.
+func (d *digester) ofContent(t *typeInfo, v reflect.Value, depth int) uint64 {
+	if callsEqual(v, v) { // equal values may then have different fields
+		return 0
+	}
+	sum := d.ofKind(t, v, depth)
+	for _, f := range t.fields {
+		if !f.IsExported() && !f.Anonymous && !t.hasLock { // under a lock, a reader may be filling a cache
+			sum += d.of(exposed(v.FieldByIndex(f.Index)), depth+1)
+		}
+	}
+	return sum
+}
+
 // digestOwnJSON hashes what a value's own method writes. It returns 0 where two equal values could differ.
 func digestOwnJSON(v reflect.Value) uint64 {
-	pointer := addressable(v).Addr().Interface()
-	once := func() uint64 {
-		data, err := encode(pointer)
-		if err != nil || data[0] == '"' && describe(v.Type()).holdsMap { // such as gob in base64, in the order of the map
-			return 0
-		}
-		return digestJSON(&scanner{data: data})
+	v = addressable(v)
+	data, err := encode(v.Addr().Interface())
+	if err != nil {
+		return 0
 	}
-	if sum := once(); sum == once() { // a method that encrypts never writes the same twice
+	return digestWritten(v, data)
+}
+
+// digestWritten is digestOwnJSON for a value with an address, which has just written data.
+func digestWritten(v reflect.Value, data []byte) uint64 {
+	if data[0] == '"' && describe(v.Type()).holdsMap { // such as gob in base64, in the order of the map
+		return 0
+	}
+	sum := digestJSON(&scanner{data: data})
+	again, err := encode(v.Addr().Interface()) // a method that encrypts never writes the same twice
+	if err == nil && (bytes.Equal(data, again) || sum == digestJSON(&scanner{data: again})) {
 		return sum
 	}
 	return 0

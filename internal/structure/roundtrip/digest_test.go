@@ -4,13 +4,17 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math"
 	"math/big"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+	"uuid"
 )
 
 func sumOf(t *testing.T, state any) uint64 {
@@ -67,6 +71,7 @@ func TestEqualCopiesHaveEqualDigests(t *testing.T) {
 		slices.Repeat([]any{joined{two}}, 50),
 		slices.Repeat([]any{packed(two)}, 50),
 		{salted("a"), salted("a")},
+		{bag{1, 2}, bag{2, 1}},
 	} {
 		for _, other := range copies {
 			if sumOf(t, other) != sumOf(t, copies[0]) {
@@ -106,7 +111,7 @@ func TestCycleHasNoDigest(t *testing.T) {
 // Two releases in one cluster would call each other's copies diverged.
 func TestDigestIsStable(t *testing.T) {
 	state := map[string][]any{"a": {1, -0.5, true, "x", []byte{1}, time.Unix(1, 2), left{3, 4}, set{"a b": true}, json.RawMessage(`{"A":[1.5,null]}`)}}
-	if got, want := sumOf(t, state), uint64(0x2f385f366e2807c3); got != want {
+	if got, want := sumOf(t, state), uint64(0x4097004f4864ddb3); got != want {
 		t.Errorf("the digest is %#x, want %#x", got, want)
 	}
 }
@@ -118,5 +123,70 @@ func BenchmarkDigest(b *testing.B) {
 	}
 	for b.Loop() {
 		Digest(&state)
+	}
+}
+
+// session writes its age, which it does not read back.
+type session struct {
+	User string
+	At   time.Time
+}
+
+func (s session) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]any{"User": s.User, "At": s.At, "Age": time.Since(s.At).Seconds()})
+}
+
+func (s *session) UnmarshalJSON(data []byte) error {
+	type plain session
+	return json.Unmarshal(data, (*plain)(s))
+}
+
+// hidden keeps its content in an unexported field.
+type hidden[T any] struct{ content T }
+
+func (h hidden[T]) MarshalJSON() ([]byte, error)     { return json.Marshal(h.content) }
+func (h *hidden[T]) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, &h.content) }
+
+// bag is written in sorted order, and says that the order does not count.
+type bag []int
+
+func (b bag) sorted() []int                    { return slices.Sorted(slices.Values(b)) }
+func (b bag) Equal(other bag) bool             { return slices.Equal(b.sorted(), other.sorted()) }
+func (b bag) MarshalJSON() ([]byte, error)     { return json.Marshal(b.sorted()) }
+func (b *bag) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, (*[]int)(b)) }
+
+func TestDigestIgnoresWhatAMethodComputes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ann, bob := session{"ann", time.Now()}, session{"bob", time.Now()}
+		for _, states := range [][2]any{{ann, bob}, {hidden[[]session]{[]session{ann}}, hidden[[]session]{[]session{bob}}}} {
+			before := sumOf(t, states[0])
+			time.Sleep(time.Minute)
+			if sumOf(t, states[0]) != before {
+				t.Errorf("the digest of %v depends on the clock", states[0])
+			}
+			if sumOf(t, states[0]) == sumOf(t, states[1]) {
+				t.Errorf("%v has the digest of %v", states[0], states[1])
+			}
+		}
+	})
+}
+
+func BenchmarkSnapshotOfSelfEncodingFields(b *testing.B) {
+	type row struct {
+		ID    uuid.UUID
+		Level slog.Level
+		N     *big.Int
+		Addr  netip.Addr
+		Tags  set
+	}
+	state := map[string]row{}
+	for i := range 100_000 {
+		state[fmt.Sprint(i)] = row{uuid.UUID{1, byte(i)}, slog.Level(i % 4), big.NewInt(int64(i)), netip.AddrFrom4([4]byte{1, 2, 3, byte(i)}), set{"a": true}}
+	}
+	for b.Loop() {
+		Digest(&state)
+		if _, err := marshalState(state); err != nil {
+			b.Fatal(err)
+		}
 	}
 }

@@ -5,15 +5,17 @@ import (
 	"errors"
 	"fmt"
 	"math/big"
+	"net/url"
 	"reflect"
 	"regexp"
+	"slices"
 	"time"
 )
 
 // This file compares the types that decode themselves.
 //
 // In a state, such a value must come back with equal fields, also unexported ones. In a change or a stored value, its
-// methods may convert it, but no field that is set may come back as zero. Either way, a type with several
+// methods may convert it, but no field that is set may come back as zero, unless the value is null. Either way, a type with several
 // representations of one value, such as a decimal, can say with a method Equal or Cmp that a difference does not count.
 
 const methodsRemedy = `correct them, tag a field json:"-" if it may be lost, or give the type a method Equal that ignores the difference`
@@ -110,13 +112,15 @@ func (in *inside) findLoss(a, b reflect.Value) *difference {
 	case a.Type() == reflect.TypeFor[big.Float]():
 		return (&comparison{rule: sameData}).compareFloats(a, b)
 	case kind == reflect.Struct:
-		return in.findLostField(t, addressable(a), addressable(b))
+		if d := in.findLostField(t, addressable(a), addressable(b)); d != nil && !isNull(a) {
+			return d
+		}
 	case kind == reflect.Pointer && !a.IsNil() && !b.IsNil():
 		if in.enter(a, b) {
 			return in.findLoss(a.Elem(), b.Elem())
 		}
 	case isBlank(b, nil):
-		return differs(isBlank(a, nil), errLost)
+		return differs(isBlank(a, nil) || isNull(reflect.Indirect(a)), errLost)
 	case kind == reflect.Map && a.Pointer() != b.Pointer():
 		for key, value := range a.Seq2() {
 			if other := b.MapIndex(key); other.IsValid() {
@@ -135,6 +139,7 @@ func (in *inside) findLostField(t *typeInfo, a, b reflect.Value) *difference {
 		x, y := exposed(a.FieldByIndex(f.Index)), exposed(b.FieldByIndex(f.Index))
 		var d *difference
 		switch {
+		case isIdleEscaping(f, a, b):
 		case f.IsExported() || f.Anonymous && !mayHaveCaches:
 			d = in.findLoss(x, y)
 		case mayHaveCaches && t.hasLock: // other goroutines may be writing the field
@@ -150,6 +155,38 @@ func (in *inside) findLostField(t *typeInfo, a, b reflect.Value) *difference {
 		}
 	}
 	return nil
+}
+
+// isNull reports whether v is a struct with a flag, like sql.Null, whose own method writes null. Its other fields then mean nothing.
+func isNull(v reflect.Value) bool {
+	if v.Kind() != reflect.Struct || !writesNull(v) {
+		return false
+	}
+	v = addressable(v)
+	isFlag := func(f reflect.StructField) bool { return f.Type.Kind() == reflect.Bool }
+	lendsMethod := func(f reflect.StructField) bool { return f.Anonymous && writesNull(exposed(v.FieldByIndex(f.Index))) }
+	return slices.ContainsFunc(reflect.VisibleFields(v.Type()), isFlag) && !slices.ContainsFunc(describe(v.Type()).fields, lendsMethod)
+}
+
+func writesNull(v reflect.Value) bool {
+	if !v.CanInterface() || !encodesItself(v) {
+		return false
+	}
+	data, _ := encode(addressable(v).Addr().Interface())
+	return string(data) == "null"
+}
+
+// isIdleEscaping reports whether a field of two URLs is a hint for escaping that makes no difference to them.
+// Parsing "/b c" sets RawPath, and parsing the "/b%20c" that String then writes does not.
+func isIdleEscaping(f reflect.StructField, a, b reflect.Value) bool {
+	return isEscapingName(f.Name) && a.Type() == reflect.TypeFor[url.URL]() && urlText(a) == urlText(b)
+}
+
+func isEscapingName(name string) bool { return name == "RawPath" || name == "RawFragment" }
+
+func urlText(v reflect.Value) string {
+	u, _ := reflect.TypeAssert[url.URL](v)
+	return u.String()
 }
 
 // writesAlike reports whether two values have the same JSON, apart from its order.

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"math/big"
 	"net/netip"
+	"net/url"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -230,4 +232,83 @@ func TestRivalEmbeddedMethodsAreNotTrusted(t *testing.T) {
 	type outer struct{ rivals }
 	check(t, map[int]outer{1: {rivals{forgetful: forgetful{N: 1}}}}, kept, "")
 	check(t, map[int]outer{1: {rivals{deaf: deaf{1}}}}, altered, ".rivals.deaf.n")
+}
+
+// nullable writes null unless it is valid, like the wrappers of sql.Null.
+type nullable struct {
+	V     int
+	Valid bool
+}
+
+func (n nullable) MarshalJSON() ([]byte, error) {
+	if !n.Valid {
+		return []byte("null"), nil
+	}
+	return json.Marshal(n.V)
+}
+
+func (n *nullable) UnmarshalJSON(data []byte) error {
+	n.Valid = string(data) != "null"
+	return json.Unmarshal(data, &n.V)
+}
+
+// titled forgets its title, and writes null only because it has no lines.
+type titled struct {
+	Title string
+	Lines []string
+}
+
+func (x titled) MarshalJSON() ([]byte, error)     { return json.Marshal(x.Lines) }
+func (x *titled) UnmarshalJSON(data []byte) error { return json.Unmarshal(data, &x.Lines) }
+
+func TestValueThatWritesNullHoldsNoData(t *testing.T) {
+	type noted struct {
+		nullable
+		Note string
+	}
+	check(t, []nullable{{}, {5, true}}, kept, "")
+	check(t, box[nullable]{nullable{V: 5}}, converted, ".V.V")
+	check(t, box[*nullable]{&nullable{V: 5}}, converted, ".V")
+	check(t, noted{nullable: nullable{V: 5}}, converted, ".V")
+	check(t, titled{Title: "x"}, altered, ".Title")
+	check(t, noted{Note: "x"}, altered, ".Note")
+	check(t, box[*noted]{&noted{Note: "x"}}, altered, ".V")
+}
+
+// link writes its URL as text, and pathLink forgets how the path was escaped.
+type (
+	link     struct{ *url.URL }
+	pathLink struct{ URL url.URL }
+)
+
+func (l link) MarshalJSON() ([]byte, error) { return json.Marshal(box[string]{l.String()}) }
+
+func (l *link) UnmarshalJSON(data []byte) (err error) {
+	var address string
+	if err = unbox(data, &address); err == nil {
+		l.URL, err = url.Parse(address)
+	}
+	return err
+}
+
+func (p pathLink) MarshalText() ([]byte, error) { return []byte(p.URL.Path), nil }
+
+func (p *pathLink) UnmarshalText(text []byte) error {
+	p.URL.Path = string(text)
+	return nil
+}
+
+func TestURLMayLoseOnlyAnEscapingThatItIgnores(t *testing.T) {
+	for _, address := range []string{"https://u:p@a.example/b c?d=e#f g", "/a%2Fb"} {
+		parsed, err := url.Parse(address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		check(t, link{parsed}, kept, "")
+		back, err := roundTrip(reflect.ValueOf(&link{parsed}).Elem(), sameData)
+		if err == nil && digestOf(t, back) != sumOf(t, link{parsed}) {
+			t.Errorf("%s has another digest after a restore", address)
+		}
+	}
+	check(t, pathLink{url.URL{Path: "/a/b", RawPath: "/a%2Fb"}}, altered, ".URL.RawPath")
 }

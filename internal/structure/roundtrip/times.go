@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"reflect"
+	"sync"
 	"time"
 )
 
@@ -31,6 +32,8 @@ func timeOf(v reflect.Value) time.Time { return *timeAt(addressable(v)) }
 func (c *comparison) compareTimes(a, b time.Time) *difference {
 	isLocal := a.Location() == time.Local || b.Location() == time.Local
 	switch {
+	case a.IsZero() && !b.IsZero():
+		return &difference{err: errUnset}
 	case !a.Equal(b):
 		return &difference{err: errInstant}
 	case isLocal || a.IsZero():
@@ -154,15 +157,27 @@ func (z zoneFix) walkMap(m reflect.Value, byMethod bool) (changed bool) {
 // fixZone turns "+00:00" into UTC, since a program may have set Local to that.
 func fixZone(t *time.Time) (changed bool) {
 	zone, offset := t.Location(), offsetOf(*t)
-	switch isParsed := zone == time.Local || zone.String() == ""; {
-	case zone == time.UTC:
-		return false
-	case isParsed && offset == 0:
-		*t = t.UTC()
-	case zone == time.Local:
-		*t = t.In(time.FixedZone("", offset))
-	default:
+	isParsed := zone == time.Local || zone.String() == ""
+	if !isParsed || max(offset, -offset) > maxOffset {
 		return false
 	}
-	return true
+	*t = t.In(fixedZone(offset))
+	return t.Location() != zone
+}
+
+// maxOffset is the largest offset that the parser accepts, in seconds. It bounds fixedZones.
+const maxOffset = 25 * 60 * 60
+
+var fixedZones sync.Map // from an offset to its *time.Location
+
+// fixedZone returns one zone for each offset, so that equal decoded times are equal for == and as keys of a map.
+func fixedZone(offset int) *time.Location {
+	if offset == 0 {
+		return time.UTC
+	}
+	zone, ok := fixedZones.Load(offset)
+	if !ok {
+		zone, _ = fixedZones.LoadOrStore(offset, time.FixedZone("", offset))
+	}
+	return zone.(*time.Location)
 }

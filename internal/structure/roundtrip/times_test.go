@@ -129,3 +129,42 @@ func TestTimesDecodeAlikeOnEveryHost(t *testing.T) {
 		})
 	}
 }
+
+func TestEqualDecodedTimesAreOneKey(t *testing.T) {
+	onEachHost(t, func(t *testing.T) {
+		for _, offset := range []string{"+01:00", "+05:30", "-03:30"} {
+			hits := map[time.Time]int{}
+			for range 3 {
+				var day time.Time
+				if err := Unmarshal([]byte(`"2027-03-01T00:00:00`+offset+`"`), &day); err != nil {
+					t.Fatal(err)
+				}
+				hits[day]++
+			}
+			if len(hits) != 1 {
+				t.Errorf("one day has several keys: %v", hits)
+			}
+			check(t, hits, kept, "")
+		}
+	})
+}
+
+// wallClock is read in the host's zone.
+type wallClock struct{ time.Time }
+
+func (w wallClock) MarshalJSON() ([]byte, error) { return json.Marshal(w.Format(time.DateTime)) }
+
+func (w *wallClock) UnmarshalJSON(data []byte) (err error) {
+	w.Time, err = time.ParseInLocation(`"`+time.DateTime+`"`, string(data), time.Local)
+	return err
+}
+
+// IsZero would be true in a running copy, and false in a restored one.
+func TestUnsetTimeThatComesBackSetNamesItsRemedy(t *testing.T) {
+	defer func(local *time.Location) { time.Local = local }(time.Local)
+	time.Local = zone("Europe/Berlin")
+	check(t, box[wallClock]{}, converted, ".V.Time: JSON does not bring this value back unset; tag the field omitzero")
+	check(t, struct {
+		V wallClock `json:",omitzero"`
+	}{}, kept, "")
+}

@@ -13,6 +13,7 @@ import (
 // typeInfo is what the walks over values need to know about a type.
 type typeInfo struct {
 	encodes, decodes bool // the type or its pointer has a method for that
+	encodesByValue   bool // also without an address
 	embedsDecoder    bool // so the methods may be those of one field, and drop the others
 	hasLock          bool // of a struct
 	isTime           bool // time.Time, or a type defined as one
@@ -34,7 +35,7 @@ func describe(t reflect.Type) *typeInfo {
 		return known.(*typeInfo)
 	}
 	info := &typeInfo{
-		encodes: marshals(t), decodes: unmarshals(t), isTime: isTime(t),
+		encodes: marshals(t), encodesByValue: isMarshaler(t), decodes: unmarshals(t), isTime: isTime(t),
 		holdsTime: holds(t, mayDecodeTime), holdsInterface: holds(t, isInterface), holdsMap: holds(t, isMap),
 		holdsReference: holdsReference(t),
 		zeroDigest:     sync.OnceValue(func() uint64 { return digestOwnJSON(reflect.New(t).Elem()) }),
@@ -151,7 +152,8 @@ func isMarshaler(t reflect.Type) bool { return slices.ContainsFunc(marshalers, t
 
 // encodesItself reports whether the encoder calls a method of v.
 func encodesItself(v reflect.Value) bool {
-	return isMarshaler(v.Type()) || v.CanAddr() && marshals(v.Type())
+	t := describe(v.Type())
+	return t.encodesByValue || v.CanAddr() && t.encodes
 }
 
 // IsBlank reports whether a value holds no data: it differs from the zero value only by maps, slices and structs that are empty.
