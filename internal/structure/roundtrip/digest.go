@@ -6,6 +6,7 @@ import (
 	"math"
 	"net/url"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -27,7 +28,10 @@ func Digest[S any](state *S) (sum uint64, ok bool) {
 
 const maxDigestDepth = 2000
 
-type digester struct{ tooDeep bool }
+type digester struct {
+	tooDeep bool
+	outer   []*typeInfo // of the values that ofContent is within
+}
 
 // of returns 0 for a value that holds no data.
 func (d *digester) of(v reflect.Value, depth int) uint64 {
@@ -150,7 +154,7 @@ func (d *digester) ofSelfEncoded(t *typeInfo, v reflect.Value, depth int) uint64
 		return digestTime(timeOf(v))
 	}
 	v = addressable(v)
-	if v.Kind() == reflect.Map {
+	if v.Kind() == reflect.Map || slices.Contains(d.outer, t) { // a tree is not encoded again at each level
 		return d.ofContent(t, v, depth)
 	}
 	data, err := encode(v.Addr().Interface())
@@ -171,6 +175,8 @@ func (d *digester) ofContent(t *typeInfo, v reflect.Value, depth int) uint64 {
 	if callsEqual(v, v) { // equal values may then have different fields
 		return 0
 	}
+	d.outer = append(d.outer, t)
+	defer func() { d.outer = d.outer[:len(d.outer)-1] }()
 	sum := d.ofKind(t, v, depth)
 	for _, f := range t.fields {
 		if !f.IsExported() && !f.Anonymous && !t.hasLock { // under a lock, a reader may be filling a cache
