@@ -240,8 +240,8 @@ type CopyCat interface {
 	//
 	// The channels close in the same order if the structure is deleted or rebuilt, and at Shutdown or Leave. Stop sending
 	// when the commit channel closes. So that a loop which also sends can get that far, sends are still taken and reported
-	// while it works off the last commits, and for a second after that, or half a second at Shutdown and Leave. The error
-	// channel then closes, and further sends block forever: select on the end of your loop too.
+	// while it works off the last commits, and for up to three seconds after that, or half a second at Shutdown and Leave. The error
+	// channel then closes, and further sends block forever. If your loop can pause for seconds, select on the error channel beside each send.
 	SubscribeToDataStructure(id *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error)
 
 	// SubscribeToDataStructureWithStringID is SubscribeToDataStructure with
@@ -334,6 +334,6 @@ type CopyCat interface {
 	// so that their locks pass on. Shutdown waits up to two seconds for that to commit.
 	// A structure that is led here and is about to get its third voter has up to five seconds for that.
 	// If voters are in distant data centers, it also takes up to a second to transfer this node's leaderships.
-	// A propose channel that was used and is still open adds half a second for late sends, and up to five while its loop catches up.
+	// It does not wait for a loop to work off its last commits. If a propose channel is still open, its error channel may close after Shutdown returns.
 	Shutdown()
 }

@@ -30,6 +30,7 @@ var (
 	// ErrBufferReused: the program has overwritten a slice that it had sent on the propose channel, while that change was
 	// pending. One earlier change may have been committed with wrong bytes. The channel refuses all further changes, with
 	// ErrNeverCommitted too. Send a new slice each time, such as bytes.Clone(scanner.Bytes()).
+	// CopyCat cannot detect every overwrite: a lone one can commit wrong bytes without this error.
 	ErrBufferReused = engine.ErrBufferReused
 	// ErrProposalExpired: Config.ProposalTimeout passed; it was not committed and will not be.
 	ErrProposalExpired = engine.ErrProposalExpired

@@ -21,6 +21,10 @@ func (s *Subscription) named(err error) error { return s.inner().Named(err) }
 // unsubscribes. With a state machine it is nil, unless that is the machine of a copycat.Channels.
 func (s *Subscription) Propose() chan<- []byte { return s.inner().Propose() }
 
+// CloseErrors takes over the error channel of a copycat.Channels, which must have a buffer. It is called once, after Errors
+// has closed, and does not block. It reports the late sends on Propose there, and closes out when it takes no more of them.
+func (s *Subscription) CloseErrors(out chan error) { s.inner().CloseErrors(out) }
+
 // Flush waits until each change whose send on the propose channel has returned is ordered before later
 // proposals, or is reported. It returns earlier if ctx ends.
 func (s *Subscription) Flush(ctx context.Context) { s.inner().Proposals().Flush(ctx) }

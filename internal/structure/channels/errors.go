@@ -15,7 +15,7 @@ const (
 	shutdownGrace = 5 * time.Second
 )
 
-// errorQueue is the only sender on the error channel. It drops no error of a proposal.
+// errorQueue is the only sender on the error channel until finish returns. It drops no error of a proposal.
 type errorQueue struct {
 	out      chan error
 	warnings chan error // capacity 1
@@ -97,9 +97,8 @@ func (q *errorQueue) pop() {
 	q.queue = q.queue[1:]
 }
 
-// finish hands the queue to a reader that keeps reading, and closes the channel. It returns how many errors it had to join.
+// finish hands the queue to a reader that keeps reading. It returns how many errors it had to join.
 func (q *errorQueue) finish(shutdown <-chan struct{}) (joined int) {
-	defer close(q.out)
 	var overdue <-chan time.Time
 	for len(q.queue) > 0 {
 		select {

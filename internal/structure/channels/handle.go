@@ -42,7 +42,7 @@ func (hs *Handles) Start(cfg Config, c *Copy, sub *raftgroup.Subscription) (*Han
 	return h, nil
 }
 
-// Close waits until all channels are closed. The node's subscriptions must have ended.
+// Close waits until the goroutines have ended. The node's subscriptions must have ended.
 func (hs *Handles) Close() {
 	hs.mu.Lock()
 	hs.closed = true
@@ -72,6 +72,7 @@ func (h *Handle) serve() {
 	if n := h.errs.finish(h.cfg.Node.Done()); n > 0 {
 		h.cfg.Log.Warn("a subscription has ended with unread errors", "structure", h.cfg.Structure.String(), "count", n)
 	}
+	h.sub.CloseErrors(h.errs.out)
 }
 
 // translate restates an error about the state machine for a program that has none. Nil drops the error.

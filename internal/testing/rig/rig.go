@@ -60,6 +60,9 @@ type Node struct {
 	up          bool
 }
 
+// bubbleYear is when the clock of a testing/synctest bubble starts.
+const bubbleYear = 2000
+
 // New makes n nodes, in as many data centers, and starts none. Those that run at the end of the
 // test are stopped.
 func New(t testing.TB, n int, seed uint64) *Cluster {
@@ -69,7 +72,9 @@ func New(t testing.TB, n int, seed uint64) *Cluster {
 	}
 	t.Cleanup(func() {
 		c.StopAll()
-		time.Sleep(time.Millisecond) // in a bubble: until those who hear of it have ended
+		if inBubble := time.Now().Year() == bubbleYear; inBubble {
+			time.Sleep(time.Minute) // until the error channels have closed, and their readers have ended
+		}
 	})
 	return c
 }

@@ -217,16 +217,21 @@ func (q *errorQueue) seal() {
 	q.signal()
 }
 
-// finish waits until all is read, or until the host shuts down, and closes the
-// channel. It returns how many errors nobody got to see.
+// finish is drain, and closes the channel.
 func (q *errorQueue) finish(stop <-chan struct{}) uint64 {
+	defer close(q.channel())
+	return q.drain(stop)
+}
+
+// drain waits until all is read, or until the host shuts down. The queue sends nothing
+// after that. It returns how many errors nobody got to see.
+func (q *errorQueue) drain(stop <-chan struct{}) uint64 {
 	select {
 	case <-q.done:
 	case <-stop:
 		close(q.giveUp)
 		<-q.done
 	}
-	close(q.out)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.dropped.Load() + uint64(len(q.proposals)+len(q.ends)+len(q.warnings))

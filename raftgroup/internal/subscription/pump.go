@@ -3,7 +3,7 @@ package subscription
 import (
 	"context"
 	"runtime"
-	"sync"
+	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
@@ -14,37 +14,35 @@ import (
 // silently once the pump has ended.
 type pump struct {
 	*Proposals
-	changes chan []byte
-	flushes chan chan<- struct{} // see flush
-	ended   <-chan struct{}      // closed: the program can know that the subscription has ended
-	unread  func() int           // counts the commits that the program's loop has yet to work off
-	guard   overwriteGuard
+	changes   chan []byte
+	flushes   chan chan<- struct{} // see flush
+	ended     <-chan struct{}      // closed: the program can know that the subscription has ended
+	unread    func() int           // counts the commits that the program's loop has yet to work off
+	delivered *atomic.Uint64       // grows with each commit that the loop is handed
+	guard     overwriteGuard
 
 	stopping chan struct{} // closed by halt
 	stopped  chan struct{} // closed: no change is proposed any more
-	running  sync.WaitGroup
+	late     lateSends
 
-	// Owned by run.
+	// Owned by run, and then by linger.
 	copies      chunk
 	hasReceived bool
 	hasWarned   bool // of an overwritten change
 }
 
-func newPump(ps *Proposals, ended <-chan struct{}, unread func() int) *pump {
+func newPump(ps *Proposals, ended <-chan struct{}, unread func() int, delivered *atomic.Uint64) *pump {
 	return &pump{
-		Proposals: ps, ended: ended, unread: unread,
+		Proposals: ps, ended: ended, unread: unread, delivered: delivered,
 		changes: make(chan []byte), flushes: make(chan chan<- struct{}),
 		stopping: make(chan struct{}), stopped: make(chan struct{}),
 	}
 }
 
-// run returns when the program has closed the channel, or a little after the subscription's end.
+// run returns when the program has closed the channel, or at halt.
 func (p *pump) run() {
-	open := p.serve()
+	p.late.isOver = !p.serve()
 	close(p.stopped)
-	if open {
-		p.linger()
-	}
 }
 
 // serve passes changes on until halt, and reports whether the channel is still open. It parks once for every
@@ -145,6 +143,7 @@ func (p *pump) halt() {
 	close(p.stopping)
 	p.flush(context.Background())
 	<-p.stopped
+	p.linger()
 }
 
 const (

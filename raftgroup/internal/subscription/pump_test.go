@@ -16,12 +16,15 @@ import (
 // runPump starts a subscription's pump. end ends it as finish does, and returns how long it has lingered.
 func runPump(s *Subscription) (end func() time.Duration) {
 	p := s.proposals.pump
-	p.running.Go(p.run)
+	go p.run()
 	return func() time.Duration {
 		began := time.Now()
 		p.halt()
 		close(s.commitsClosed)
-		p.running.Wait()
+		errs := make(chan error, errorBuffer)
+		s.CloseErrors(errs)
+		for range errs { //nolint:revive // waits for the close
+		}
 		return time.Since(began)
 	}
 }
@@ -40,7 +43,7 @@ func TestRefusalsAreBounded(t *testing.T) {
 		close(s.proposalsEnded)
 		end := runPump(s)
 		synctest.Wait()
-		held := func() int { return len(s.proposals.inbox) + len(s.errs.proposals) }
+		held := func() int { return len(s.proposals.inbox) + len(s.errs.proposals) + s.proposals.pump.late.taken }
 		if n := held(); n > window+1 {
 			t.Errorf("%d proposals are kept, the window has room for %d", n, window)
 		}
@@ -175,26 +178,56 @@ func TestGuardTripsOnlyAtAPendingOverwrite(t *testing.T) {
 	}
 }
 
+func TestUnreadLateErrorsStayInTheChannel(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s, errs := unattached(api.SubscriptionConfig{}), make(chan error, 1)
+		go s.proposals.pump.run()
+		s.proposals.shut()
+		s.delivery.commits.sent(1)
+		s.proposals.pump.halt()
+		close(s.commitsClosed)
+		s.CloseErrors(errs)
+		for range 3 {
+			s.Propose() <- []byte("a")
+		}
+		time.Sleep(time.Minute)
+		joined, ok := (<-errs).(interface{ Unwrap() []error })
+		if _, open := <-errs; open || !ok || len(joined.Unwrap()) != 3 {
+			t.Errorf("the channel has %v, want three errors as one, and then its end", joined)
+		}
+	})
+}
+
 func TestPumpLingersWhileTheLoopMaySend(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		isShut, hasSent bool
+		commitAge       time.Duration // 0: none was delivered
 		unread          int
 		pace            time.Duration // at which the loop receives and sends; 0: it has stopped
 		want            time.Duration
 	}{
-		"a deletion":                   {want: sendGrace},
-		"a deletion, a stopped loop":   {unread: 2, want: backlogPatience},
-		"a deletion, a slow loop":      {unread: 3, pace: 3 * time.Second, want: 12*time.Second + sendGrace},
-		"a shutdown, a reader":         {isShut: true},
-		"a shutdown, a writer":         {isShut: true, hasSent: true, want: shutdownSendGrace},
-		"a shutdown, a stopped loop":   {isShut: true, unread: 2, want: shutdownSendGrace},
-		"a shutdown, too long a queue": {isShut: true, unread: commitBuffer, pace: 200 * time.Millisecond, want: backlogPatience},
+		"a deletion":                  {want: sendGrace},
+		"a deletion, a stopped loop":  {unread: 2, want: backlogPatience},
+		"a deletion, a slow loop":     {unread: 3, pace: 3 * time.Second, want: 12*time.Second + handlerGrace},
+		"a shutdown, a reader":        {isShut: true},
+		"a shutdown, a writer":        {isShut: true, hasSent: true, want: askedSendGrace},
+		"a shutdown, a recent commit": {isShut: true, commitAge: time.Second, want: askedSendGrace},
+		"a deletion, a recent commit": {commitAge: time.Second, want: handlerGrace},
+		"a shutdown, an old commit":   {isShut: true, commitAge: time.Minute},
+		"a shutdown, a stopped loop":  {isShut: true, unread: 2, want: askedBacklogPatience},
+		"a shutdown, a long queue":    {isShut: true, unread: 8, pace: time.Second, want: 9*time.Second + askedSendGrace},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := unattached(api.SubscriptionConfig{})
 				end, loopEnded := runPump(s), make(chan struct{})
+				if c.commitAge > 0 {
+					s.delivery.commits.sent(1)
+					Port{s}.Quiesce()
+					time.Sleep(c.commitAge)
+				}
 				if c.hasSent {
 					s.Propose() <- []byte("a")
 				}

@@ -81,6 +81,9 @@ func (dl *delivery) deliver(d *deliverer) {
 // Quiesce frees the empty inboxes, and lets delivery park when it next has nothing to do.
 func (p Port) Quiesce() {
 	p.s.proposals.freeInbox()
+	if pump := p.s.proposals.pump; pump != nil {
+		pump.noteQuiesced()
+	}
 	if p.s.delivery.busy.Swap(false) {
 		p.s.Notify()
 	}

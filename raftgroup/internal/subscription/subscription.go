@@ -65,7 +65,7 @@ func New(env *hostenv.Env, owner Owner, cfg api.SubscriptionConfig) (*Subscripti
 		s.addMachine()
 	} else {
 		s.delivery.commits = commitChannel{link: l, channelBytes: newChannelBytes(make(chan []byte, commitBuffer))}
-		s.proposals.pump = newPump(&s.proposals, s.Done(), func() int { return len(s.Commits()) })
+		s.proposals.pump = newPump(&s.proposals, s.Done(), func() int { return len(s.Commits()) }, &s.delivery.commits.count)
 	}
 	return s, Port{s}
 }
@@ -96,14 +96,14 @@ func (s *Subscription) addMachine() {
 		s.errs.announce = user.ErrorsPending
 	}
 	if m.handle != nil {
-		s.proposals.pump = newPump(&s.proposals, s.Done(), m.handle.Unconfirmed)
+		s.proposals.pump = newPump(&s.proposals, s.Done(), m.handle.Unconfirmed, &s.delivery.handedOver)
 	}
 }
 
 // Start serves the subscription in the background until it ends.
 func (s *Subscription) Start() {
 	if p := s.proposals.pump; p != nil {
-		p.running.Go(p.run)
+		go p.run() // finish halts it
 	}
 	s.env.Subscriptions.Add(1)
 	s.errs.serve() // finish waits for it
@@ -161,7 +161,7 @@ func (s *Subscription) SessionID() uint64 { return s.session.Load() }
 // Owed is the index up to which entries with the subscription's own changes are committed.
 func (s *Subscription) Owed() uint64 { return s.owed.Load() }
 
-// Ended is closed when the channels are closed and the goroutines have ended.
+// Ended is closed when the goroutines have ended and the channels are closed, except as CloseErrors describes.
 func (s *Subscription) Ended() <-chan struct{} { return s.ended }
 
 // IsManual reports whether a Manual drives the subscription.

@@ -87,9 +87,6 @@ func (s *Subscription) finish() {
 	// reads the errors to their end first would wait for ever.
 	s.delivery.closeCommits()
 	s.proposals.windowBytes.leavePool() // errors that stay unread must not throttle the other subscriptions
-	if pump != nil {
-		pump.running.Wait() // each send that has returned is reported
-	}
 	if read {
 		s.errs.await() // to whoever reads: finish does not wait when the host shuts down
 	}
@@ -97,10 +94,19 @@ func (s *Subscription) finish() {
 	if s.machine != nil && !read {
 		s.errs.release() // who waits for results need not read errors: only those of Send are waited for
 	}
-	if n := s.errs.finish(s.stop); n > 0 {
+	if n := s.finishErrors(); n > 0 {
 		s.env.Logger.Warn("errors that nobody read", "structure", s.cfg.Structure.String(), "count", n)
 	}
 	s.env.Subscriptions.Add(-1)
 	s.owner.Remove()
 	close(s.ended)
+}
+
+// finishErrors returns how many errors nobody got to see. Plain channels report late sends on the same channel, and a handle on its own.
+func (s *Subscription) finishErrors() uint64 {
+	if s.machine != nil {
+		return s.errs.finish(s.stop)
+	}
+	defer s.CloseErrors(s.errs.channel())
+	return s.errs.drain(s.stop)
 }
