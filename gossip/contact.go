@@ -219,7 +219,7 @@ func (g *Gossip) contact(ctx context.Context, peer string, address netip.AddrPor
 		}
 		if isKeyMismatch(err) {
 			g.conflicts.note(OtherKey, where, err)
-		} else if !errors.Is(err, context.Canceled) {
+		} else if interrupted := errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded); !interrupted {
 			g.conflicts.resolve(OtherKey, where)
 		}
 	}()

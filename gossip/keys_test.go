@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"bytes"
+	"context"
 	"net"
 	"slices"
 	"testing"
@@ -44,6 +45,19 @@ func TestEveryPairOfKeyStages(t *testing.T) {
 					t.Errorf("packet answered: %t", answered)
 				}
 			})
+		}
+	}
+}
+
+// A node decides at the end of its JoinTimeout whether a peer has refused it, when its last contact has just been cut short.
+func TestOtherKeyOutlastsAnInterruptedContact(t *testing.T) {
+	t.Parallel()
+	from, to := startAt(t, 0, security.Required), startAt(t, 1, security.Off)
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	for _, ctx := range []context.Context{t.Context(), expired} {
+		if _, err := from.contact(ctx, addressOf(to), to.address()); err == nil || !from.conflicts.has(OtherKey) {
+			t.Fatalf("after the error %v, the conflicts are %v", err, from.Conflicts())
 		}
 	}
 }
