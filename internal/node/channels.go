@@ -18,13 +18,11 @@ func (n *Node) ServeChannels(s id.Structure, local *channels.Copy, sub *raftgrou
 }
 
 // awaitProposals lets the changes that were sent commit, in the structures that have a quorum.
-func (n *Node) awaitProposals(ctx context.Context) {
+func (n *Node) awaitProposals(ctx context.Context, probe *quorumProbe) {
 	if !n.wired.Load() || n.farewells.skipped.Load() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposalLimit)
 	defer cancel()
-	probe, stop := newQuorumProbe(ctx, n.host)
-	defer stop()
 	n.host.AwaitProposals(ctx, probe.wait)
 }

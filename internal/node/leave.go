@@ -65,8 +65,10 @@ func (n *Node) OnExit(evict func()) { n.evict.Store(&evict) }
 
 // settle precedes the orderly end of the node's sessions.
 func (n *Node) settle(ctx context.Context) {
-	n.finishWork(ctx)
-	n.awaitProposals(ctx)
+	probe, stop := newQuorumProbe(ctx, n.host) // one for both waits, because it takes a second to notice an outage
+	n.finishWork(ctx, probe)
+	n.awaitProposals(ctx, probe)
+	stop()
 	if evict := n.evict.Load(); evict != nil {
 		(*evict)()
 	}

@@ -49,9 +49,7 @@ func AddLoop(ctx context.Context, loop Loop) (_ context.Context, done func()) {
 // finishWork ends the loops, and waits for them and for all promised work. It gives up on what the loops leave to
 // commit as soon as a quorumProbe finds no quorum. Work that the program had asked for before keeps the longer wait
 // of Promises.keep, in which a partition may heal.
-func (n *Node) finishWork(ctx context.Context) {
-	probe, stop := newQuorumProbe(ctx, n.host)
-	defer stop()
+func (n *Node) finishWork(ctx context.Context, probe *quorumProbe) {
 	earlier := n.promises.all()
 	structures := n.endLoops(ctx, probe)
 	n.promises.keep(ctx, func(ctx context.Context, by Promiser, work Pending) {
