@@ -89,6 +89,16 @@ func (j journal) Capture() (func(io.Writer) error, error) {
 	}, nil
 }
 
+// StateSize tells CopyCat that every snapshot is the whole state. The database is larger than its snapshot.
+func (j journal) StateSize() int64 {
+	size := int64(-1) // unknown
+	_ = j.db.View(func(tx *bolt.Tx) error {
+		size = tx.Size()
+		return nil
+	})
+	return size
+}
+
 // Restore erases the position first, so that a crash halfway leads to another Restore.
 func (j journal) Restore(r io.Reader) error {
 	err := j.db.Update(func(tx *bolt.Tx) error {
