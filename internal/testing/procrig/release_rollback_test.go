@@ -128,7 +128,20 @@ func (u *upgrade) growStore(n *Node) {
 }
 
 // stallMove begins to add a shard over slow links, and cuts them while keys move. It returns the new number of shards.
+// The status shares those links, so a whole move can pass between two answers. The next shard is then tried.
 func (u *upgrade) stallMove(nodes []*Node) int {
+	u.t.Helper()
+	for range 4 {
+		if target, stalled := u.tryStallMove(nodes); stalled {
+			return target
+		}
+		u.rig.Net.SetAll(netproxy.Link{})
+	}
+	u.t.Fatal("every move has ended before the cut")
+	return 0
+}
+
+func (u *upgrade) tryStallMove(nodes []*Node) (target int, stalled bool) {
 	u.t.Helper()
 	r, target := u.rig, u.useStore("refresh", nodes[0]).Target+1
 	r.Net.SetAll(netproxy.Link{Rate: 64 << 10}) // the move has over half a megabyte
@@ -138,11 +151,14 @@ func (u *upgrade) stallMove(nodes []*Node) int {
 		_, _ = Call[storeAnswer](process, "store", "grow") // the process is killed before it answers
 	}()
 	u.t.Cleanup(func() { <-grown })
-	moving := func() (bool, string) {
-		a := u.useStore("status", nodes[1])
-		return a.Shards == target && a.Settled < target && a.Arrived > 0, fmt.Sprint(a)
+	var seen storeAnswer
+	r.Wait(2*time.Minute, "the first keys to arrive", func() (bool, string) {
+		seen = u.useStore("status", nodes[1])
+		return seen.Shards == target && seen.Arrived > 0, fmt.Sprint(seen)
+	})
+	if seen.Settled == target {
+		return target, false
 	}
-	r.Wait(2*time.Minute, "the first keys to arrive", moving)
 	r.Net.SetAll(netproxy.Link{Cut: true})
 	r.Wait(time.Minute, "the loss of the quorum", func() (bool, string) {
 		st, err := nodestatus.Ask(u.t.Context(), nodes[1].Dir)
@@ -154,10 +170,7 @@ func (u *upgrade) stallMove(nodes []*Node) int {
 		}
 		return err == nil, fmt.Sprint(err)
 	})
-	if a := u.useStore("status", nodes[1]); a.Settled == target {
-		u.t.Fatalf("the move has ended before the cut: %+v", a)
-	}
-	return target
+	return target, u.useStore("status", nodes[1]).Settled < target
 }
 
 func (u *upgrade) survey(n *Node) clusterstatus.Cluster {
