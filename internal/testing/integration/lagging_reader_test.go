@@ -92,9 +92,11 @@ func TestUnreadErrorsRaiseACondition(t *testing.T) {
 		propose, _, errs, _, err := c.Node(0).SubscribeToDataStructure(countedID, new(countingReader).provide)
 		c.check(err)
 		oversized := make([]byte, 9<<20)
-		for range 70 {
-			propose <- oversized
-		}
+		go func() { // the last sends wait until errors are read
+			for range 70 {
+				propose <- oversized
+			}
+		}()
 		raised := func() bool {
 			return slices.ContainsFunc(c.Node(0).Status().Conditions, func(found copycat.Condition) bool {
 				return found.Kind == copycat.ConditionUnreadErrors && errors.Is(found.Cause, copycat.ErrProposalTooLarge)
