@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/testing/procrig"
+	"github.com/copycat-replication/copycat/internal/testing/testenv"
 )
 
 func TestMain(m *testing.M) {
@@ -37,5 +38,5 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
-	os.Exit(m.Run())
+	os.Exit(testenv.Run(m))
 }
