@@ -28,7 +28,9 @@ const (
 	foundingLimit = 30 * time.Second
 	startLimit    = 5 * time.Second  // until a node of a running cluster prints "ready"
 	writeLimit    = 10 * time.Second // until every running node has acknowledged further writes
-	repairLimit   = time.Minute      // until the map and the catalog have three running voters again
+	// repairLimit lasts until the map and the catalog have three running voters again. If several nodes have changed
+	// their disks, a vote moves only after the default ReplaceAfter of a minute.
+	repairLimit = time.Minute + 30*time.Second
 )
 
 // settling is how long gossip repeats its news. Afterwards a new node must ask for all that it needs. No status shows
