@@ -145,6 +145,8 @@ type Directory interface {
 	// SkipsReplaceAfter reports whether a node is down, a live node that can take its votes runs in its place, and a
 	// group with these voters may replace it at once.
 	SkipsReplaceAfter(node id.Node, voters []id.Node) bool
+	// Successor returns the live voting node that runs in the place of one that is down, as after a change of disks.
+	Successor(down id.Node) (_ id.Node, found bool)
 }
 
 // Hosted is one replica that a node hosts.

@@ -409,5 +409,8 @@ func (d directory) VotingDataCenters() (names []string) {
 // SkipsReplaceAfter is false: a node of the rig has no address that another could take.
 func (directory) SkipsReplaceAfter(id.Node, []id.Node) bool { return false }
 
+// Successor finds none, for the same reason.
+func (directory) Successor(id.Node) (id.Node, bool) { return id.Node{}, false }
+
 // Timeline is zero: the rig promotes no site.
 func (directory) Timeline() (number uint32, settled bool) { return 0, true }

@@ -71,6 +71,9 @@ func (d fullDirectory) VotingDataCenters() (names []string) {
 // SkipsReplaceAfter implements api.Directory. A simulated node has no address that another could take.
 func (fullDirectory) SkipsReplaceAfter(id.Node, []id.Node) bool { return false }
 
+// Successor implements api.Directory. It finds none, for the same reason.
+func (fullDirectory) Successor(id.Node) (id.Node, bool) { return id.Node{}, false }
+
 // PublishChanges implements api.Directory.
 func (d fullDirectory) PublishChanges(hosted []api.Hosted, gone []id.Group) {
 	unchanged := slices.DeleteFunc(slices.Clone(d.n.hosted), func(old api.Hosted) bool {

@@ -334,6 +334,7 @@ func (v *View) removeLearners(d *Decision) {
 				why = "it is not to be there"
 			}
 		case !settled || v.Silent[r] || v.InUse[n.ID]: // one that raft has just not heard of is idle all the same
+		case slices.Contains(v.newDisks, n.ID):
 		case kept[n.DataCenter] < per:
 			kept[n.DataCenter]++
 		case v.isLastCopy(r):

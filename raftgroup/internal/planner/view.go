@@ -63,6 +63,8 @@ type View struct {
 	WriteWaits func() map[id.Replica]time.Duration
 	// DownVoters lists the voting nodes of some data centers that are down, and are expected to return. It may be nil.
 	DownVoters func(in func(dataCenter string) bool) []id.Node
+	// NewDisk returns the live node that runs in the place of one that is down. It may be nil.
+	NewDisk func(down id.Node) (_ id.Node, found bool)
 	// IsSteady reports whether a node has been up for long enough that the list may move a vote to its data center.
 	// It and VotingDataCenters are called only if the options have a list.
 	IsSteady func(id.Node) bool
@@ -79,6 +81,8 @@ type View struct {
 	plan   placement.Plan
 	target int  // voters to grow to for now
 	capped bool // Options.Voters was lowered: see capVoters
+
+	newDisks []id.Node // see findNewDisks
 }
 
 // Decision is what the leader does next: any number of nodes are asked to get
@@ -136,6 +140,7 @@ func (v *View) Decide() Decision {
 	_ = v.handOverLead(&d) || v.lowerAsWished(&d) || v.replace(&d) || v.grow(&d) || v.improveSpread(&d) || v.followList(&d)
 	v.leadAsWished(&d)
 	v.addLearners(&d)
+	v.copyToNewDisks(&d)
 	v.move(&d)
 	v.removeLearners(&d)
 	if d.Waits == "" && !d.Better {
@@ -161,6 +166,7 @@ func (v *View) derive() {
 			v.usable = append(v.usable, placement.Node{ID: n.ID, DataCenter: n.DataCenter, Rack: n.Rack, Capacity: n.Capacity, Newcomer: n.Newcomer})
 		}
 	}
+	v.newDisks = v.findNewDisks()
 	v.capVoters()
 	var order []id.Node
 	nodes, opt := v.keepListInOutage(v.usable, v.Options.Placement())

@@ -226,6 +226,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		Degraded:          g.degradedNodes(),
 		WriteWaits:        func() map[id.Replica]time.Duration { return b.successorWaits(g) },
 		DownVoters:        g.Config.Directory.DownVoters,
+		NewDisk:           g.Config.Directory.Successor,
 		MayMove:           !b.betterSince.IsZero() && g.Now.Sub(b.betterSince) >= min(g.Config.ReplaceAfter, maxMoveWait),
 		LeadElsewhereLong: !b.leadElsewhereSince.IsZero() && g.Now.Sub(b.leadElsewhereSince) >= leadElsewhereTime,
 		NoSpareLong:       !b.noSpareSince.IsZero() && g.Now.Sub(b.noSpareSince) >= min(g.Config.ReplaceAfter, spareTimeout),

@@ -19,14 +19,24 @@ func (v *View) IsSucceeded(node id.Node) bool {
 	return o.Name != "" && v.IsDisplaced(node)
 }
 
-// IsDisplaced is IsSucceeded, also if neither node has a name. That is enough for advice, but not for moving a vote.
+// IsDisplaced is IsSucceeded, also if neither node has a name. That is enough for advice or a copy, but not for moving a vote.
 func (v *View) IsDisplaced(node id.Node) bool {
-	o, recorded := v.Recorded(node)
+	_, found := v.Successor(node)
+	return found
+}
+
+// Successor implements api.Directory. It returns the node that has displaced one.
+func (v *View) Successor(down id.Node) (_ id.Node, found bool) {
+	o, recorded := v.Recorded(down)
 	if !recorded || o.Alive || v.Gossip() == nil {
-		return false
+		return id.Node{}, false
 	}
 	next, inUse := v.liveAt(o.Transport)
-	return inUse && roster.HasTakenAddress(next, o) && next.Name == o.Name && MayVote(next)
+	isSameMachine := inUse && roster.HasTakenAddress(next, o) && next.Name == o.Name
+	if !isSameMachine || !MayVote(next) {
+		return id.Node{}, false
+	}
+	return next.ID, true
 }
 
 // SkipsReplaceAfter implements api.Directory.
