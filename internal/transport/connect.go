@@ -225,7 +225,14 @@ func (t *Transport) connectAt(ctx context.Context, me *identity, e endpoint, dia
 
 // shakeHands runs the dialer's side of the handshake, and closes raw if it fails. address
 // has the name that TLS verifies.
-func (t *Transport) shakeHands(ctx context.Context, me *identity, raw net.Conn, address string, node id.Node, use purpose) (_ *conn, err error) {
+func (t *Transport) shakeHands(ctx context.Context, me *identity, raw net.Conn, address string, node id.Node, use purpose) (*conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.cfg.HandshakeTimeout)
+	defer cancel()
+	return t.shakeHandsUntil(ctx, me, raw, address, node, use)
+}
+
+// shakeHandsUntil is shakeHands with no other time limit than that of ctx.
+func (t *Transport) shakeHandsUntil(ctx context.Context, me *identity, raw net.Conn, address string, node id.Node, use purpose) (_ *conn, err error) {
 	if err := t.track(raw, false); err != nil {
 		return nil, err
 	}
@@ -238,8 +245,6 @@ func (t *Transport) shakeHands(ctx context.Context, me *identity, raw net.Conn, 
 	if !me.forSpare {
 		defer t.findPeer(node).beginHandshake(raw, use)()
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.cfg.HandshakeTimeout)
-	defer cancel()
 	// Closing is the one way to interrupt a handshake that works for TLS too.
 	stop := context.AfterFunc(ctx, func() { closeQuietly(raw) })
 	buffer := readBuffer

@@ -22,7 +22,7 @@ func (t *Transport) Probe(ctx context.Context, to id.Node) error {
 
 // Greet completes one handshake with a node over connections that dial makes to address. Unlike Introduce, it tries
 // no relay and no other address, and changes nothing about the peer. If it has dialed again in clear text, an error
-// includes the ErrKeyAlone of the first attempt.
+// includes the ErrKeyAlone of the first attempt. Only ctx limits the wait, because the caller decides what silence means.
 func (t *Transport) Greet(ctx context.Context, node id.Node, address string, dial func(context.Context) (net.Conn, error)) error {
 	if !t.enter() {
 		return ErrClosed
@@ -37,7 +37,7 @@ func (t *Transport) Greet(ctx context.Context, node id.Node, address string, dia
 	c, err := me.orClearText(func() (c *conn, _ error) {
 		raw, err := dial(ctx)
 		if err == nil {
-			c, err = t.shakeHands(ctx, me, raw, address, node, purposeFetch)
+			c, err = t.shakeHandsUntil(ctx, me, raw, address, node, purposeFetch)
 		}
 		if failure != nil && err != nil {
 			err = fmt.Errorf("%w; in clear text: %w", failure, err)

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 func TestGreetDialsOnlyWhereItIsTold(t *testing.T) {
@@ -29,6 +30,23 @@ func TestGreetDialsOnlyWhereItIsTold(t *testing.T) {
 		}
 		if err := greet(3, "home:7000"); !errors.Is(err, ErrWrongNode) {
 			t.Errorf("another node: %v", err)
+		}
+	})
+}
+
+func TestGreetWaitsAsLongAsItsCaller(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newTwins(t)
+		began, limit := time.Now(), 2*w.peer.cfg.HandshakeTimeout
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		defer cancel()
+		err := w.peer.Greet(ctx, nodeID(2), "home:7000", func(context.Context) (net.Conn, error) {
+			silent, _ := net.Pipe()
+			return silent, nil
+		})
+		if took := time.Since(began); !errors.Is(err, context.DeadlineExceeded) || took != limit {
+			t.Errorf("a silent server: %v after %v", err, took)
 		}
 	})
 }
