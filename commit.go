@@ -45,6 +45,27 @@ type CommitApplier interface {
 	ApplyCommit(c Commit, changes [][]byte) (results []any)
 }
 
+// CommitChanges is one log entry of a batch. Its fields Commit and Changes are the arguments of ApplyCommit.
+type CommitChanges = struct {
+	Commit  Commit
+	Changes [][]byte
+}
+
+// BatchApplier is a CommitApplier that takes several log entries in one call. A [Durable] then needs one transaction
+// for a backlog, and one for all the writes that commit while its previous transaction runs.
+type BatchApplier interface {
+	CommitApplier
+
+	// ApplyCommits is called instead of ApplyCommit, under the same contract, with the entries that are waiting. It
+	// returns one result for each change of the batch, in order. A Durable stores the Position of the last entry.
+	// The batch and its slices of changes are used again after the call.
+	//
+	// Copies get different batches, so the state and the results must not depend on where a batch ends. A batch has at
+	// least one entry, and ends once it has 4,096 changes or 4 MiB, or before any other call to the state machine.
+	// A TimerHandler gets one entry at a time, because each entry may set a deadline that the next one has reached.
+	ApplyCommits(batch []CommitChanges) (results []any)
+}
+
 // SessionID identifies a session within its structure. Every subscription proposes through a session.
 // Later sessions have greater IDs. Zero means none.
 // See [github.com/copycat-replication/copycat/raftgroup/api.SessionID].

@@ -66,6 +66,9 @@ var (
 	// ErrBaseTooLarge: what the first subscription's provider returned is too
 	// large (above 32 MiB) to start a data structure with.
 	ErrBaseTooLarge = engine.ErrBaseTooLarge
+	// ErrExistingData: the subscriber has data that the structure lacks, and loading the structure's state would
+	// erase it. The subscription has ended, and the data is unchanged. Import it with CreateFromSnapshot. See Durable.
+	ErrExistingData = fault.ErrExistingData
 	// ErrNoProvider: a subscription needs a snapshot provider, or a state machine. A program that keeps no
 	// copy passes a nil provider to SubscribeToDataStructureWith.
 	ErrNoProvider = engine.ErrNoProvider

@@ -25,6 +25,9 @@ var (
 	ErrNoReplica       = errors.New("no usable replica on this node")
 
 	ErrPromotionRefused = errors.New("promotion refused")
+
+	ErrExistingData = errors.New("the subscriber has data that the structure lacks, and that data is unchanged " +
+		"(import it with copycat.CreateFromSnapshot, after deleting the structure if that was started empty; or start without the data)")
 )
 
 // ErrNoBase means that a structure exists, but no subscriber has given it an initial state.
