@@ -27,31 +27,56 @@ func commitAt(first uint64) copycat.Commit {
 
 // deliver applies changes through the optional interfaces that a state machine implements.
 func deliver(m copycat.StateMachine, first uint64, changes [][]byte) (results []any) {
-	applier, hasCommits := m.(copycat.CommitApplier)
+	_, hasCommits := m.(copycat.CommitApplier)
 	timers, hasTimers := m.(copycat.TimerHandler)
 	observer, hasSessions := m.(copycat.SessionObserver)
 	if !hasCommits && !hasTimers && !hasSessions {
 		return m.Apply(first, changes)
 	}
+	var batch []copycat.CommitChanges
+	flush := func() {
+		results = append(results, applyEntries(m, batch)...)
+		batch = nil
+	}
 	for len(changes) > 0 {
 		c, offset := commitAt(first), int((first-1)%epochChanges)
 		if offset == 0 && hasTimers {
+			flush()
 			if deadline := timers.NextDeadline(); !deadline.IsZero() && !deadline.After(c.Time) {
 				timers.OnTimer(copycat.Commit{First: first, Time: c.Time})
 			}
 		}
 		if offset == 0 && hasSessions {
+			flush()
 			rotateSessions(observer, c)
 		}
 		n := min(epochChanges-offset, len(changes))
-		var got []any
-		if hasCommits {
-			got = applier.ApplyCommit(c, changes[:n:n])
-		} else {
-			got = m.Apply(first, changes[:n:n])
-		}
-		results = append(append(results, got...), make([]any, max(n-len(got), 0))...)
+		batch = append(batch, copycat.CommitChanges{Commit: c, Changes: changes[:n:n]})
 		first, changes = first+uint64(n), changes[n:]
+	}
+	flush()
+	return results
+}
+
+// applyEntries applies log entries in as few calls as the state machine allows. It returns at least one result for each change.
+func applyEntries(m copycat.StateMachine, entries []copycat.CommitChanges) (results []any) {
+	add := func(got []any, changes int) {
+		results = append(append(results, got...), make([]any, max(changes-len(got), 0))...)
+	}
+	if batcher, ok := m.(copycat.BatchApplier); ok && len(entries) > 0 {
+		changes := 0
+		for _, e := range entries {
+			changes += len(e.Changes)
+		}
+		add(batcher.ApplyCommits(entries), changes)
+		return results
+	}
+	for _, e := range entries {
+		if applier, ok := m.(copycat.CommitApplier); ok {
+			add(applier.ApplyCommit(e.Commit, e.Changes), len(e.Changes))
+		} else {
+			add(m.Apply(e.Commit.First, e.Changes), len(e.Changes))
+		}
 	}
 	return results
 }

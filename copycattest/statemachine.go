@@ -45,10 +45,11 @@ const (
 // Then all that is repeated with some of them cut short or with a bit flipped, which reach
 // the state too: a newer version of the program may propose what this one does not
 // understand, and a panic would end the subscription on every node. Capture may return an error
-// after those, as it should after a change that it does not know.
+// after those, as it should after a change that it does not know. A [copycat.Durable] may panic at
+// one of them, as it should, which ends that part of the check.
 //
-// ApplyCommit, OnTimer and OnSession are called if they exist, with invented times and sessions and a
-// zero Position.
+// ApplyCommits or ApplyCommit, OnTimer and OnSession are called if they exist, with invented times and
+// sessions and a zero Position.
 //
 // What is looked for:
 //   - results and states that depend on more than the changes: on time, on chance, on the
@@ -73,15 +74,21 @@ func CheckStateMachine[M copycat.StateMachine](create func() M, view func(M) any
 		random := rand.New(rand.NewPCG(1, 2)) // each call does the same, apart from what the state machine leaves to chance
 		c := &check[M]{create: create, view: withDigest(view), random: random, garbled: garbled, history: vary(changes, garbled, random)}
 		for _, part := range []func() error{c.record, c.repeat, c.snapshots} {
-			if err := part(); err != nil && garbled {
+			switch err := part(); {
+			case errors.Is(err, errStoppedAtUnknown):
+				return nil
+			case err != nil && garbled:
 				return fmt.Errorf("copycattest: with changes that are cut short, or have a bit flipped: %w", err)
-			} else if err != nil {
+			case err != nil:
 				return fmt.Errorf("copycattest: %w", err)
 			}
 		}
 	}
 	return nil
 }
+
+// errStoppedAtUnknown says that a Durable has panicked in a garbled history. It would not see a change again that it skipped.
+var errStoppedAtUnknown = errors.New("a durable state machine has stopped at a change that it does not know")
 
 // vary makes a history of changes: as they are, then shuffled, perhaps with garbled ones among them.
 func vary(changes [][]byte, garbled bool, random *rand.Rand) [][]byte {
@@ -315,7 +322,12 @@ func (c *check[M]) apply(m M, from, to int) (results []any, err error) {
 		changes = append(changes, append([]byte{}, change...)) // which belong to the state machine
 	}
 	defer func() {
-		if r := recover(); r != nil {
+		_, durable := any(m).(copycat.Durable)
+		switch r := recover(); {
+		case r == nil:
+		case durable && c.garbled:
+			err = errStoppedAtUnknown
+		default:
 			err = fmt.Errorf("its Apply panicked at one of these changes: %q: %v\n%s", c.history[from:to], r, debug.Stack())
 		}
 	}()
