@@ -33,6 +33,9 @@ type Keeper[H any] struct{ keeper *keeper.Keeper[H] }
 // 1 s for a loop that reads nothing after open, plus 1 s for each MiB of a snapshot that it has loaded, up to 30 s.
 // A reopening that takes 5 s raises ConditionKeeperStuck. Calls on the old one fail with the cause, or with ErrClosed.
 //
+// The keeper does the same when the subscription of a [Durable] ends with ErrStateMachine, as after a failed
+// transaction. The new subscription resumes from the stored position.
+//
 // ctx bounds only the first opening, which is repeated if a rebuild interrupts it. KeepOpen returns its other
 // errors, including ErrDeleted. The error is errors.ErrUnsupported if cc is a wrapper or a mock.
 func KeepOpen[H any](ctx context.Context, cc CopyCat, open func(context.Context, CopyCat) (H, error)) (*Keeper[H], error) {
@@ -61,8 +64,9 @@ func KeepOpen[H any](ctx context.Context, cc CopyCat, open func(context.Context,
 // with ErrRebuilt, ErrDeleted or ErrHistoryConflict. It waits for the next one instead, until ctx ends, and its error
 // then also wraps the last cause. Under RequireQuorum it fails with ErrNoQuorum once a reopening has taken 5 s.
 //
-// Any other end of a subscription is permanent, and Get returns its cause, such as ErrStateMachine. After Close,
-// after Shutdown, and once the program has ended all the subscriptions itself, that is ErrClosed.
+// Get also waits while the keeper resumes a [Durable] that has failed. Any other end of a subscription is permanent,
+// and Get returns its cause, such as the ErrStateMachine of a state machine in memory. After Close, after Shutdown,
+// and once the program has ended all the subscriptions itself, that is ErrClosed.
 func (k *Keeper[H]) Get(ctx context.Context) (H, error) { return k.keeper.Get(ctx) }
 
 // Close cancels open's context, closes the handle and ends its subscriptions, and returns the handle's error. If ctx

@@ -6,6 +6,8 @@ package keeper
 //     handle, and a channel subscriber that stopped reading would never be reopened.
 //   - The first opening is not retried after ErrDeleted, and passes no barrier. A program that starts on a deleted
 //     structure fails visibly, and AllowStale still works.
+//   - Only a Durable is reopened after a panic. It panics when its database fails, which may pass. A state machine in
+//     memory would replay its history, and panic at the same change.
 //   - An undo deletes and then adopts. An atomic swap would need a feature level. It refuses a name that the cluster
 //     never had, which is more likely a typo or the wrong cluster. In between, the nodes reserve the name in memory.
 //     The reservation names the deleted incarnation, so it needs no release.

@@ -2,7 +2,7 @@
 //
 // An Opening records the subscriptions of one call of the program's open function, and ends when one of them does.
 // A Keeper publishes the handle of one Opening at a time. Its goroutine releases an Opening that has ended, and
-// makes the next one if the structure was replaced.
+// makes the next one if the structure was replaced, or a durable state machine has failed.
 package keeper
 
 import (
@@ -149,7 +149,7 @@ func (k *Keeper[H]) attempt(reopen bool) (*opened[H], error) {
 	} else if reopen {
 		err = o.catchUp()
 	}
-	if cause := context.Cause(o.ctx); err == nil && reopen && IsReplacement(cause) {
+	if cause := context.Cause(o.ctx); err == nil && reopen && isTemporary(cause) {
 		err = cause
 	}
 	if err != nil {
@@ -165,7 +165,7 @@ func (k *Keeper[H]) run(o *opened[H]) error {
 	for {
 		<-o.ctx.Done()
 		cause := context.Cause(o.ctx)
-		if !IsReplacement(cause) {
+		if !isTemporary(cause) {
 			k.stop(cause)
 		}
 		if k.life.Err() != nil {
@@ -185,7 +185,7 @@ func (k *Keeper[H]) run(o *opened[H]) error {
 
 // reopen releases old and returns its successor, or nil if the keeper stops first.
 func (k *Keeper[H]) reopen(old *opened[H], cause error) *opened[H] {
-	k.cfg.Log.Info("reopening a handle", "cause", cause)
+	k.cfg.Log.Info("reopening a handle", "cause", forOperators(cause))
 	defer k.setFailure(nil)
 	defer k.watchReopening(old)()
 	k.discard(old)
@@ -206,8 +206,9 @@ func (k *Keeper[H]) watchReopening(old *opened[H]) (stop func()) {
 	timer := time.AfterFunc(reopenPatience, func() {
 		defer close(fired)
 		k.overdue.Set(true)
-		resolved = k.cfg.Stuck(old.replacedStructure(), func() error { return k.lastCause(old) })
-		k.cfg.Log.Warn("a handle is not open again yet, and calls wait for it", "cause", k.lastCause(old))
+		cause := func() error { return forOperators(k.lastCause(old)) }
+		resolved = k.cfg.Stuck(old.endedStructure(), cause)
+		k.cfg.Log.Warn("a handle is not open again yet, and calls wait for it", "cause", cause())
 	})
 	return func() {
 		if !timer.Stop() {
@@ -216,6 +217,14 @@ func (k *Keeper[H]) watchReopening(old *opened[H]) (stop func()) {
 			resolved()
 		}
 	}
+}
+
+// forOperators leaves out what a failed Durable has said, which may show encrypted data. The engine reports what is safe.
+func forOperators(cause error) error {
+	if errors.Is(cause, errResumable) {
+		return fmt.Errorf("%w; the node's log has the error", api.ErrStateMachine)
+	}
+	return cause
 }
 
 func (k *Keeper[H]) setFailure(err error) {
@@ -303,7 +312,7 @@ func (k *Keeper[H]) Get(ctx context.Context) (H, error) {
 }
 
 func (k *Keeper[H]) awaitSuccessor(ctx context.Context, o *opened[H]) error {
-	if cause := context.Cause(o.ctx); !IsReplacement(cause) {
+	if cause := context.Cause(o.ctx); !isTemporary(cause) {
 		return k.cfg.Explain(cause)
 	}
 	ctx, stop := k.overdue.Guard(ctx)

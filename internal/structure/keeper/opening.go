@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/internal/structure/channels"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -19,6 +20,12 @@ import (
 func IsReplacement(cause error) bool {
 	return errors.Is(cause, api.ErrRebuilt) || errors.Is(cause, api.ErrDeleted) || errors.Is(cause, api.ErrHistoryConflict)
 }
+
+// errResumable marks the failure of a Durable. Its database is consistent, so a new subscription can resume from it.
+var errResumable = errors.New("a durable state machine has failed")
+
+// isTemporary reports whether the keeper reopens after an opening has ended with this cause.
+func isTemporary(cause error) bool { return IsReplacement(cause) || errors.Is(cause, errResumable) }
 
 // ReadyMade is the state machine of a ready-made structure. It checks Err at every read. It also unsubscribes
 // by itself when it stops, for example after it has diverged, and Err is then the real cause of the ending.
@@ -85,6 +92,10 @@ func (m *member) explain(cause error) error {
 		if own := machine.Err(); own != nil {
 			return own
 		}
+	}
+	_, durable := m.machine.(api.Durable)
+	if durable && errors.Is(cause, api.ErrStateMachine) && !errors.Is(cause, fault.ErrExistingData) {
+		return fault.Also(cause, errResumable)
 	}
 	return cause
 }
@@ -153,10 +164,10 @@ func (o *Opening) catchUp() error {
 	return nil
 }
 
-// replacedStructure returns a structure whose replacement has ended the opening.
-func (o *Opening) replacedStructure() id.Structure {
+// endedStructure returns a structure for whose sake the keeper reopens.
+func (o *Opening) endedStructure() id.Structure {
 	for _, m := range o.members {
-		if e := m.sub.EndSignal().Load(); e != nil && IsReplacement(m.explain(e.Cause)) {
+		if e := m.sub.EndSignal().Load(); e != nil && isTemporary(m.explain(e.Cause)) {
 			return m.structure
 		}
 	}
