@@ -60,10 +60,13 @@ type BatchApplier interface {
 	// returns one result for each change of the batch, in order. A Durable stores the Position of the last entry.
 	// The batch and its slices of changes are used again after the call.
 	//
+	// An error means that the storage has failed, and is no way to refuse a change. It ends the subscription as a panic
+	// does, with an ErrStateMachine that wraps it. The results are then ignored.
+	//
 	// Copies get different batches, so the state and the results must not depend on where a batch ends. A batch has at
 	// least one entry, and ends once it has 4,096 changes or 4 MiB, or before any other call to the state machine.
 	// A TimerHandler gets one entry at a time, because each entry may set a deadline that the next one has reached.
-	ApplyCommits(batch []CommitChanges) (results []any)
+	ApplyCommits(batch []CommitChanges) (results []any, err error)
 }
 
 // SessionID identifies a session within its structure. Every subscription proposes through a session.

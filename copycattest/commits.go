@@ -26,28 +26,32 @@ func commitAt(first uint64) copycat.Commit {
 }
 
 // deliver applies changes through the optional interfaces that a state machine implements.
-func deliver(m copycat.StateMachine, first uint64, changes [][]byte) (results []any) {
+func deliver(m copycat.StateMachine, first uint64, changes [][]byte) (results []any, err error) {
 	_, hasCommits := m.(copycat.CommitApplier)
 	timers, hasTimers := m.(copycat.TimerHandler)
 	observer, hasSessions := m.(copycat.SessionObserver)
 	if !hasCommits && !hasTimers && !hasSessions {
-		return m.Apply(first, changes)
+		return m.Apply(first, changes), nil
 	}
 	var batch []copycat.CommitChanges
 	flush := func() {
-		results = append(results, applyEntries(m, batch)...)
-		batch = nil
+		var got []any
+		got, err = applyEntries(m, batch)
+		results, batch = append(results, got...), nil
 	}
 	for len(changes) > 0 {
 		c, offset := commitAt(first), int((first-1)%epochChanges)
+		if offset == 0 && (hasTimers || hasSessions) {
+			if flush(); err != nil {
+				return nil, err
+			}
+		}
 		if offset == 0 && hasTimers {
-			flush()
 			if deadline := timers.NextDeadline(); !deadline.IsZero() && !deadline.After(c.Time) {
 				timers.OnTimer(copycat.Commit{First: first, Time: c.Time})
 			}
 		}
 		if offset == 0 && hasSessions {
-			flush()
 			rotateSessions(observer, c)
 		}
 		n := min(epochChanges-offset, len(changes))
@@ -55,11 +59,11 @@ func deliver(m copycat.StateMachine, first uint64, changes [][]byte) (results []
 		first, changes = first+uint64(n), changes[n:]
 	}
 	flush()
-	return results
+	return results, err
 }
 
 // applyEntries applies log entries in as few calls as the state machine allows. It returns at least one result for each change.
-func applyEntries(m copycat.StateMachine, entries []copycat.CommitChanges) (results []any) {
+func applyEntries(m copycat.StateMachine, entries []copycat.CommitChanges) (results []any, _ error) {
 	add := func(got []any, changes int) {
 		results = append(append(results, got...), make([]any, max(changes-len(got), 0))...)
 	}
@@ -68,8 +72,9 @@ func applyEntries(m copycat.StateMachine, entries []copycat.CommitChanges) (resu
 		for _, e := range entries {
 			changes += len(e.Changes)
 		}
-		add(batcher.ApplyCommits(entries), changes)
-		return results
+		got, err := batcher.ApplyCommits(entries)
+		add(got, changes)
+		return results, err
 	}
 	for _, e := range entries {
 		if applier, ok := m.(copycat.CommitApplier); ok {
@@ -78,7 +83,7 @@ func applyEntries(m copycat.StateMachine, entries []copycat.CommitChanges) (resu
 			add(m.Apply(e.Commit.First, e.Changes), len(e.Changes))
 		}
 	}
-	return results
+	return results, nil
 }
 
 // rotateSessions ends the oldest session and opens that of c.

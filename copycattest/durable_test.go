@@ -1,6 +1,7 @@
 package copycattest_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -36,14 +37,17 @@ func (s *storedStock) SavePosition(p copycat.Position) error {
 // batchedStock applies batches. With the flaw "first entry" it leaves out the rest of each.
 type batchedStock struct{ *storedStock }
 
-func (s batchedStock) ApplyCommits(batch []copycat.CommitChanges) (results []any) {
+func (s batchedStock) ApplyCommits(batch []copycat.CommitChanges) (results []any, _ error) {
+	if s.flaw == "fails" {
+		return nil, errors.New("the disk is full")
+	}
 	if s.flaw == "first entry" {
 		batch = batch[:1]
 	}
 	for _, e := range batch {
 		results = append(results, s.ApplyCommit(e.Commit, e.Changes)...)
 	}
-	return results
+	return results, nil
 }
 
 func TestCheckOfADurable(t *testing.T) {
@@ -60,6 +64,7 @@ func TestCheckOfADurable(t *testing.T) {
 	}{
 		"it panics at unknown changes":    {known: names},
 		"it panics at a proposed change":  {known: names[1:], want: "panicked"},
+		"it fails at a proposed change":   {flaw: "fails", known: names, want: "the disk is full"},
 		"it depends on the end of a call": {flaw: "counts calls", known: names, want: "differ"},
 		"it ignores the rest of a batch":  {flaw: "first entry", known: names, want: "differ"},
 	} {

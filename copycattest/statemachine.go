@@ -45,7 +45,7 @@ const (
 // Then all that is repeated with some of them cut short or with a bit flipped, which reach
 // the state too: a newer version of the program may propose what this one does not
 // understand, and a panic would end the subscription on every node. Capture may return an error
-// after those, as it should after a change that it does not know. A [copycat.Durable] may panic at
+// after those, as it should after a change that it does not know. A [copycat.Durable] may panic or fail at
 // one of them, as it should, which ends that part of the check.
 //
 // ApplyCommits or ApplyCommit, OnTimer and OnSession are called if they exist, with invented times and
@@ -87,7 +87,7 @@ func CheckStateMachine[M copycat.StateMachine](create func() M, view func(M) any
 	return nil
 }
 
-// errStoppedAtUnknown says that a Durable has panicked in a garbled history. It would not see a change again that it skipped.
+// errStoppedAtUnknown says that a Durable has failed in a garbled history. It would not see a change again that it skipped.
 var errStoppedAtUnknown = errors.New("a durable state machine has stopped at a change that it does not know")
 
 // vary makes a history of changes: as they are, then shuffled, perhaps with garbled ones among them.
@@ -322,16 +322,14 @@ func (c *check[M]) apply(m M, from, to int) (results []any, err error) {
 		changes = append(changes, append([]byte{}, change...)) // which belong to the state machine
 	}
 	defer func() {
-		_, durable := any(m).(copycat.Durable)
-		switch r := recover(); {
-		case r == nil:
-		case durable && c.garbled:
-			err = errStoppedAtUnknown
-		default:
-			err = fmt.Errorf("its Apply panicked at one of these changes: %q: %v\n%s", c.history[from:to], r, debug.Stack())
+		if r := recover(); r != nil {
+			err = c.stopped(m, fmt.Errorf("its Apply panicked at one of these changes: %q: %v\n%s", c.history[from:to], r, debug.Stack()))
 		}
 	}()
-	results = slices.Clone(deliver(m, uint64(from+1), changes))
+	if results, err = deliver(m, uint64(from+1), changes); err != nil {
+		return nil, c.stopped(m, fmt.Errorf("its ApplyCommits failed at one of these changes: %q: %w", c.history[from:to], err))
+	}
+	results = slices.Clone(results)
 	for i := range changes {
 		c.used++
 		changes[i] = fmt.Appendf(nil, "%d: Apply has returned, and this slice is used again", c.used)
@@ -340,4 +338,12 @@ func (c *check[M]) apply(m M, from, to int) (results []any, err error) {
 		return nil, fmt.Errorf("its Apply returned %d results of %d changes", len(results), to-from)
 	}
 	return append(results, make([]any, to-from-len(results))...), nil
+}
+
+// stopped judges a failure that would end the subscription.
+func (c *check[M]) stopped(m M, failure error) error {
+	if _, durable := any(m).(copycat.Durable); durable && c.garbled {
+		return errStoppedAtUnknown
+	}
+	return failure
 }
