@@ -38,6 +38,7 @@
 //   - [TypedMachine] replicates a Go value of your own, given one function that applies a change.
 //   - A [StateMachine], passed to [SubscribeWith], controls its own encoding and streams its snapshots. It can
 //     add timers ([TimerHandler]), sessions ([SessionObserver]), events ([Feed]) and its own storage ([Durable]).
+//     Package [github.com/copycat-replication/copycat/copycatbolt] has one for a bbolt database.
 //
 // A promotion, a recovery or an undo ends subscriptions. A long-running program opens them through [KeepOpen].
 //

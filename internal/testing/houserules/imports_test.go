@@ -93,6 +93,7 @@ var allowed = map[string][]string{
 	"archive":             {"internal/catalog", "internal/fault", "internal/node", "internal/node/cluster/archiving", "internal/node/config/...", "internal/structure/...", "internal/vfs", "internal/grouppb", "raftgroup", "raftgroup/api", "wal"},
 	"archive/s3":          {"archive"},
 	"hashiraft":           {},
+	"copycatbolt":         {},
 	"copycattest":         {"internal/node", "internal/node/creds/userkey", "internal/testing/virtual", "raftgroup", "raftgroup/api"},
 
 	// Rigs may import anything. The simulator covers the engine only, and the other two also drive released builds.
@@ -155,6 +156,9 @@ func TestImportsRunDownwards(t *testing.T) {
 			}
 			if strings.HasPrefix(path, "github.com/aws/") && s.pkg != "archive/s3" {
 				t.Errorf("%s imports %s, which only archive/s3 may", s.name, path)
+			}
+			if strings.HasPrefix(path, "go.etcd.io/bbolt") && s.pkg != "copycatbolt" {
+				t.Errorf("%s imports %s, which only copycatbolt may", s.name, path)
 			}
 			if path == "log" && s.name != memberlistLog {
 				t.Errorf("%s imports log: logging goes through the user's slog.Logger", s.name)

@@ -1,0 +1,88 @@
+package copycatbolt
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/copycat-replication/copycat"
+)
+
+// changeCodec refuses a change that it could decode only in part, because the database would keep the wrong effect.
+type changeCodec[C any] struct {
+	codec  copycat.Codec[C]
+	isJSON bool
+}
+
+// newChangeCodec takes the argument of WithCodec, or nil.
+func newChangeCodec[C any](option any) (changeCodec[C], error) {
+	codec, fits := option.(copycat.Codec[C])
+	if option != nil && !fits {
+		return changeCodec[C]{}, fmt.Errorf("%w: WithCodec: %T is no codec of %T", copycat.ErrInvalidOptions, option, *new(C))
+	}
+	codec = cmp.Or(codec, copycat.DefaultCodec[C]())
+	_, isJSON := codec.(copycat.JSONCodec[C])
+	return changeCodec[C]{codec: codec, isJSON: isJSON}, nil
+}
+
+// encode refuses a change that the program cannot decode, which would stop all its copies.
+func (c changeCodec[C]) encode(change C) ([]byte, error) {
+	data, err := c.codec.Encode(change)
+	if err == nil {
+		_, err = c.decode(data)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: encode change: %w", copycat.ErrCodec, err)
+	}
+	if data == nil {
+		data = []byte{}
+	}
+	return data, nil
+}
+
+func (c changeCodec[C]) decode(data []byte) (C, error) {
+	if !c.isJSON {
+		return c.codec.Decode(bytes.Clone(data)) // a codec may work in place, and the change may be decoded again
+	}
+	change, err := c.codec.Decode(data)
+	if err != nil || checkFields[C](data) == nil {
+		return change, err
+	}
+	var tree any
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.UseNumber()
+	if err := decoder.Decode(&tree); err != nil {
+		return change, err
+	}
+	dropZeroMembers(tree)
+	if data, err = json.Marshal(tree); err != nil {
+		return change, err
+	}
+	return change, checkFields[C](data)
+}
+
+// checkFields returns an error that names a JSON member which C lacks.
+func checkFields[C any](data []byte) error {
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.DisallowUnknownFields()
+	return decoder.Decode(new(C))
+}
+
+// dropZeroMembers removes the members that are zero or empty from decoded JSON, and reports whether the value itself is.
+// A newer version sends such a member for a field that it does not use yet.
+func dropZeroMembers(value any) (isZero bool) {
+	switch value := value.(type) {
+	case map[string]any:
+		maps.DeleteFunc(value, func(_ string, member any) bool { return dropZeroMembers(member) })
+		return len(value) == 0
+	case []any:
+		for _, element := range value {
+			dropZeroMembers(element)
+		}
+		return len(value) == 0
+	}
+	return slices.Contains([]any{nil, false, "", json.Number("0")}, value)
+}

@@ -1,0 +1,35 @@
+// Package copycatbolt replicates a bbolt database. Every process has the whole database in a file of its own.
+// You write one function that applies a change to a transaction:
+//
+//	db, err := copycatbolt.Open(ctx, cc, "journal", "journal.db",
+//		func(tx *bolt.Tx, line string, _ copycat.Commit) (uint64, error) {
+//			lines, err := tx.CreateBucketIfNotExists([]byte("lines"))
+//			if err != nil {
+//				return 0, err
+//			}
+//			n, _ := lines.NextSequence()
+//			return n, lines.Put(binary.BigEndian.AppendUint64(nil, n), []byte(line))
+//		})
+//
+// [DB.Propose] makes a change on all copies and returns that function's result. [DB.View] reads the local copy.
+// [WithImport] brings an existing database into the cluster. In the repository, docs/guide/bbolt.md is the manual.
+//
+// # How it works
+//
+// The package uses only the public API of package copycat. Its state machine is a [copycat.Durable] under [copycat.KeepOpen].
+// Each transaction applies all changes that are waiting, and stores its position in [MetaBucket]. A restart
+// therefore continues where the file stands.
+//
+// A snapshot lists the buckets, sequences, keys and values of a read transaction in order. It has no free pages and
+// does not depend on the page layout, so the digest that compares the copies is a hash of the same list.
+//
+// # Files
+//
+// A snapshot is loaded into PATH.restoring, which then replaces PATH by a rename. Readers see the old or the new
+// database, also after a crash. Open removes a PATH.restoring that a crash has left.
+//
+// After a promotion, a recovery or an undo, the file may have changes that the cluster has discarded. It is replaced
+// too, and remains as PATH.replaced until you delete it or that happens again.
+//
+// Windows cannot rename over an open file, so there Open fails with errors.ErrUnsupported.
+package copycatbolt

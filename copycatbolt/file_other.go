@@ -1,0 +1,16 @@
+//go:build !unix
+
+package copycatbolt
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+)
+
+func openAs(string, string, fs.FileMode) (*os.File, error) {
+	return nil, fmt.Errorf("%w: this system cannot replace a database that is being read", errors.ErrUnsupported)
+}
+
+func abandon(*os.File) {}

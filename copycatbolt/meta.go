@@ -1,0 +1,104 @@
+package copycatbolt
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/copycat-replication/copycat"
+)
+
+// MetaBucket is the name of the top-level bucket in which a copy keeps its position. Skip it when you list the buckets
+// in View. The Apply function does not see it, and a change that creates it is rejected.
+const MetaBucket = "copycatbolt.meta"
+
+const (
+	metaKey    = "meta"
+	metaFormat = 1
+)
+
+// origin is the hash of the imported content with which a structure began, or zero. Every snapshot passes it on.
+type origin [sha256.Size]byte
+
+func (o origin) MarshalText() ([]byte, error) { return hex.AppendEncode(nil, o[:]), nil }
+
+func (o *origin) UnmarshalText(text []byte) error {
+	decoded, err := hex.AppendDecode(nil, text)
+	copy(o[:], decoded)
+	return err
+}
+
+// owner names the structure of which a file is a copy.
+type owner struct{ Cluster, Name string }
+
+// meta is what a copy stores about itself. Every write transaction writes it anew.
+type meta struct {
+	Format int
+	Owner  owner
+	Origin origin `json:",omitzero"`
+	// Position is that of the last whole log entry in the file. It is zero between Restore and SavePosition.
+	Position copycat.Position
+	// Partial is the position of the next entry, if the file has only some of its changes.
+	Partial copycat.Position `json:",omitzero"`
+	// Applied is the number of the last change in the file. It is zero after Restore.
+	Applied uint64
+	// Transaction is the ID of the transaction that wrote this. A later one is that of another program.
+	Transaction int
+}
+
+// readMeta returns nil for a file that is no copy.
+func readMeta(tx *bolt.Tx) (*meta, error) {
+	bucket := tx.Bucket([]byte(MetaBucket))
+	if bucket == nil {
+		return nil, nil
+	}
+	m := &meta{}
+	err := json.Unmarshal(bucket.Get([]byte(metaKey)), m)
+	if m.Format > metaFormat {
+		return nil, fmt.Errorf("%w: a newer version of copycatbolt has written the file", ErrFormat)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: bucket %s: %w", ErrCorrupt, MetaBucket, err)
+	}
+	return m, nil
+}
+
+// requireMeta is readMeta for a file that must be a copy.
+func requireMeta(tx *bolt.Tx) (*meta, error) {
+	m, err := readMeta(tx)
+	if m == nil && err == nil {
+		return nil, fmt.Errorf("%w: bucket %s is missing", ErrCorrupt, MetaBucket)
+	}
+	return m, err
+}
+
+// takeMeta removes the bucket until the next call of write. Its content differs between copies, so no change may see it.
+func takeMeta(tx *bolt.Tx) (*meta, error) {
+	m, err := requireMeta(tx)
+	if err != nil {
+		return nil, err
+	}
+	return m, tx.DeleteBucket([]byte(MetaBucket))
+}
+
+func (m *meta) write(tx *bolt.Tx) error {
+	m.Format, m.Transaction = metaFormat, tx.ID()
+	data, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	bucket, err := tx.CreateBucket([]byte(MetaBucket))
+	if err != nil {
+		return err
+	}
+	return bucket.Put([]byte(metaKey), data)
+}
+
+// hasMetaName reports whether a bucket or a value at the top level has the name of MetaBucket.
+func hasMetaName(tx *bolt.Tx) bool {
+	key, _ := tx.Cursor().Seek([]byte(MetaBucket))
+	return string(key) == MetaBucket
+}

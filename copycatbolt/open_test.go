@@ -1,0 +1,219 @@
+package copycatbolt
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/structures/kv"
+)
+
+func overwrite(t testing.TB, path string, offset int, data []byte) {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	check(t, err)
+	_, err = f.WriteAt(data, int64(offset))
+	check(t, errors.Join(err, f.Close()))
+}
+
+// wantRefused opens a file twice, because a refusal must also release it.
+func wantRefused(t *testing.T, cc copycat.CopyCat, path string, want error, opts ...Option) {
+	t.Helper()
+	before := readFile(t, path)
+	for range 2 {
+		wantError(t, tryOpen(t, cc, path, opts...), want)
+	}
+	if !bytes.Equal(readFile(t, path), before) || exists(path+restoringSuffix) {
+		t.Fatalf("after %v, the file has changed or has a leftover beside it", want)
+	}
+}
+
+func wantNoStructure(t *testing.T, cc copycat.CopyCat) {
+	t.Helper()
+	if all, err := cc.DataStructures(t.Context()); err != nil || len(all) > 0 {
+		t.Fatalf("the cluster has %+v: %v", all, err)
+	}
+}
+
+func TestUnusableFilesAreRefusedAndStay(t *testing.T) {
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		cc, pageSize := c.Node(0), os.Getpagesize()
+		whole := readFile(t, plainFile(t, op{Key: "a", Value: "1", Pad: 100_000}))
+		for _, data := range [][]byte{
+			[]byte("text"), bytes.Repeat([]byte("SQLite format 3\x00"), 4096), make([]byte, 4*pageSize),
+			whole[:pageSize], whole[:2*pageSize], whole[:6*pageSize],
+			append(bytes.Clone(whole[:2*pageSize]), bytes.Repeat([]byte{0xff}, len(whole))...),
+		} {
+			path := tempPath(t)
+			check(t, os.WriteFile(path, data, 0o600))
+			wantRefused(t, cc, path, ErrCorrupt)
+			wantRefused(t, cc, path, ErrCorrupt, WithImport())
+		}
+
+		corruptInside := plainFile(t, op{Key: "a", Value: "1", Pad: 100_000})
+		overwrite(t, corruptInside, 4*pageSize, bytes.Repeat([]byte{0xff}, 64))
+		wantRefused(t, cc, corruptInside, ErrCorrupt, WithImport())
+
+		locked := plainFile(t)
+		holder, err := bolt.Open(locked, 0, nil)
+		check(t, err)
+		wantRefused(t, cc, locked, ErrLocked)
+		check(t, holder.Close())
+
+		for _, opts := range []*bolt.Options{nil, {NoFreelistSync: true}} {
+			oneEmptyBucket := tempPath(t)
+			plainUpdate(t, oneEmptyBucket, opts, func(tx *bolt.Tx) error {
+				_, err := tx.CreateBucket(itemsBucket)
+				return err
+			})
+			wantRefused(t, cc, oneEmptyBucket, copycat.ErrExistingData)
+			if err := tryOpen(t, cc, oneEmptyBucket); !strings.Contains(err.Error(), "WithImport") {
+				t.Errorf("the error does not name the option: %v", err)
+			}
+		}
+
+		newer := tempPath(t)
+		plainUpdate(t, newer, nil, func(tx *bolt.Tx) error {
+			b, err := tx.CreateBucket([]byte(MetaBucket))
+			return errors.Join(err, b.Put([]byte(metaKey), []byte(`{"Format":2}`)))
+		})
+		wantRefused(t, cc, newer, ErrFormat, WithImport())
+
+		wantError(t, tryOpen(t, cc, tempPath(t)+"/missing/test.db"), os.ErrNotExist)
+		wantError(t, tryOpen(t, cc, tempPath(t), WithCodec(copycat.DefaultCodec[int]())), copycat.ErrInvalidOptions)
+		wantError(t, tryOpen(t, cc, tempPath(t), WithPlacement(copycat.WithVoters(2))), copycat.ErrInvalidOptions)
+		wantError(t, tryOpen(t, cc, ""), copycat.ErrInvalidOptions)
+		wantNoStructure(t, cc)
+
+		zeroBytes := tempPath(t)
+		check(t, os.WriteFile(zeroBytes, nil, 0o600))
+		check(t, tryOpen(t, cc, zeroBytes))
+		check(t, tryOpen(t, cc, locked)) // it has no buckets
+	})
+}
+
+func TestCopiesOfSomethingElseAreRefused(t *testing.T) {
+	path := tempPath(t)
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		db := mustOpen(t, c.Node(0), path)
+		propose(t, db, "a", "1")
+		wantError(t, tryOpen(t, c.Node(0), path), ErrLocked)
+		check(t, db.Close(t.Context()))
+		_, err := Open(t.Context(), c.Node(0), "other", path, applyOp)
+		wantError(t, err, copycat.ErrForeignPosition)
+
+		edited := tempPath(t)
+		check(t, os.WriteFile(edited, readFile(t, path), 0o600))
+		check(t, tryOpen(t, c.Node(0), edited))
+		plainUpdate(t, edited, nil, func(tx *bolt.Tx) error { return tx.Bucket(itemsBucket).Put([]byte("b"), []byte("2")) })
+		wantRefused(t, c.Node(0), edited, copycat.ErrExistingData)
+		wantRefused(t, c.Node(0), edited, copycat.ErrExistingData, WithImport())
+	})
+	// All of CopyCat's data is lost, and only the file remains.
+	cc := copycattest.StartCluster(t, 1).Nodes[0]
+	wantRefused(t, cc, path, copycat.ErrForeignPosition)
+	wantNoStructure(t, cc)
+	db := mustOpen(t, cc, path, WithImport())
+	propose(t, db, "a", "2")
+	wantContent(t, "items#2{a=12}", db, mustOpen(t, cc, tempPath(t)))
+}
+
+func TestStructureOfAnotherKindIsRefused(t *testing.T) {
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		m, err := kv.Open[int](t.Context(), c.Node(0), testName)
+		check(t, err)
+		_, err = m.Put(t.Context(), "a", 1)
+		check(t, err)
+		wantError(t, tryOpen(t, c.Node(0), tempPath(t)), ErrFormat)
+		if e, err := m.Get(t.Context(), "a"); err != nil || e.Value != 1 {
+			t.Errorf("the map has %v: %v", e.Value, err)
+		}
+	})
+}
+
+func TestImportWithTheOptionEverywhere(t *testing.T) {
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		data := []op{{Key: "a", Value: "1"}, {Key: "b", Value: "2"}}
+		paths := []string{plainFile(t, data...), plainFile(t, data...), tempPath(t)}
+		wantRefused(t, c.Node(0), paths[0], copycat.ErrExistingData)
+		wantError(t, tryOpen(t, c.Node(2), paths[2], WithImport()), context.DeadlineExceeded)
+		wantNoStructure(t, c.Node(0))
+
+		dbs, errs := make([]*testDB, 3), make([]error, 3)
+		var opening sync.WaitGroup
+		for node, delay := range []time.Duration{time.Second, time.Second, 0} { // the empty one is first
+			opening.Go(func() {
+				time.Sleep(delay)
+				dbs[node], errs[node] = Open(t.Context(), c.Node(node), testName, paths[node], applyOp, WithImport())
+			})
+		}
+		opening.Wait()
+		check(t, errors.Join(errs...))
+		propose(t, dbs[2], "a", "3")
+		wantContent(t, "items#3{a=13 b=2}", dbs...)
+		for _, db := range dbs {
+			check(t, db.Close(t.Context()))
+		}
+
+		c.Stop(0)
+		restarted := mustOpen(t, c.Start(0), paths[0], WithImport())
+		check(t, copycat.TakeSnapshot(t.Context(), c.Node(0), testID))
+		late := mustOpen(t, c.Node(1), plainFile(t, data...), WithImport()) // as after a crash right after the creation
+		wantContent(t, "items#3{a=13 b=2}", restarted, late)
+		wantRefused(t, c.Node(1), plainFile(t, op{Key: "a", Value: "other"}), copycat.ErrExistingData, WithImport())
+	})
+}
+
+func TestImportAfterAnEmptyRegionHasCreatedTheStructure(t *testing.T) {
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		empty := mustOpen(t, c.Node(1), tempPath(t))
+		path := plainFile(t, op{Key: "a", Value: "1"})
+		wantRefused(t, c.Node(0), path, copycat.ErrExistingData, WithImport())
+
+		check(t, c.Node(0).DeleteDataStructure(t.Context(), testID)) // as the error says
+		imported := mustOpen(t, c.Node(0), path, WithImport())
+		time.Sleep(5 * time.Second)
+		wantContent(t, "items#1{a=1}", imported, empty)
+	})
+}
+
+func TestImportBesideAStructureWithoutAState(t *testing.T) {
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		check(t, c.Node(0).CreateDataStructure(t.Context(), testID))
+		path := plainFile(t, op{Key: "a", Value: "1"})
+		if err := tryOpen(t, c.Node(0), path, WithImport()); err != nil {
+			wantError(t, err, copycat.ErrExistingData)
+		}
+		if content := plainContent(t, path); content != "items#1{a=1}" {
+			t.Errorf("the file has %q", content)
+		}
+	})
+}
+
+func TestCloseWaitsForReadersAndEndsAllCalls(t *testing.T) {
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		path := tempPath(t)
+		db := mustOpen(t, c.Node(0), path)
+		propose(t, db, "a", "1")
+		check(t, db.View(t.Context(), copycat.LocalRead, func(tx *bolt.Tx) error {
+			wantError(t, db.Close(within(t, time.Minute)), context.DeadlineExceeded)
+			if content := dump(tx); content != "items#1{a=1}" {
+				t.Errorf("the reader sees %q", content)
+			}
+			return nil
+		}))
+		check(t, db.Close(t.Context()))
+		_, err := db.Propose(t.Context(), op{Key: "a"})
+		wantError(t, err, copycat.ErrClosed)
+		wantError(t, db.View(t.Context(), copycat.LocalRead, func(*bolt.Tx) error { return nil }), copycat.ErrClosed)
+		check(t, tryOpen(t, c.Node(0), path))
+	})
+}

@@ -1,0 +1,44 @@
+package copycatbolt
+
+import "github.com/copycat-replication/copycat"
+
+// Option configures Open.
+type Option func(*options)
+
+type options struct {
+	imports   bool
+	noDigest  bool
+	codec     any // a copycat.Codec of the type that WithCodec was called with
+	placement []copycat.AllocationOption
+}
+
+func collect(opts []Option) (o options) {
+	for _, opt := range opts {
+		if opt != nil {
+			opt(&o)
+		}
+	}
+	return o
+}
+
+// WithImport makes an existing database, of any size, the content of a new structure. Every process may always pass it:
+//
+//   - A file that is already a copy of the structure is opened as usual.
+//   - With a missing or empty file, Open creates no structure. It waits until another process has imported one, or ctx ends.
+//   - If the structure exists and was imported from the same data, the file becomes a copy of it. That completes an
+//     import that a crash has interrupted. If it began with other data, the error is copycat.ErrExistingData.
+//
+// The importing node must not be NonVoting, and needs disk space for a snapshot and for a second file.
+func WithImport() Option { return func(o *options) { o.imports = true } }
+
+// WithCodec replaces copycat.DefaultCodec for the changes. C must be the type of change that Open's function takes.
+func WithCodec[C any](codec copycat.Codec[C]) Option { return func(o *options) { o.codec = codec } }
+
+// WithPlacement places the structure if Open creates it. An existing structure keeps its placement.
+func WithPlacement(placement ...copycat.AllocationOption) Option {
+	return func(o *options) { o.placement = append(o.placement, placement...) }
+}
+
+// WithoutDigest turns the comparison of this copy with the others off. The comparison reads the whole database
+// before each snapshot, and changes wait for it.
+func WithoutDigest() Option { return func(o *options) { o.noDigest = true } }

@@ -1,0 +1,83 @@
+package copycatbolt
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"io"
+
+	bolt "go.etcd.io/bbolt"
+)
+
+// A snapshot is snapshotMagic, the origin, and the content. The content is a list of records, in the order of the keys:
+//
+//	recordValue   key value
+//	recordBucket  name sequence, followed by the bucket's own list
+//	recordEnd     ends each list, also the outermost one
+//
+// A number is a uvarint, and bytes follow their length.
+const (
+	snapshotMagic    = "copycatbolt/1\n"
+	snapshotHeadSize = len(snapshotMagic) + len(origin{})
+)
+
+const (
+	recordEnd byte = iota
+	recordValue
+	recordBucket
+)
+
+const bufferSize = 64 << 10
+
+// writeSnapshot writes an empty database if tx is nil.
+func writeSnapshot(w io.Writer, from origin, tx *bolt.Tx) error {
+	if _, err := w.Write(append([]byte(snapshotMagic), from[:]...)); err != nil {
+		return err
+	}
+	if tx == nil {
+		_, err := w.Write([]byte{recordEnd})
+		return err
+	}
+	return writeContent(w, tx)
+}
+
+// writeContent writes all but MetaBucket. Equal databases give equal bytes, whatever their pages look like.
+func writeContent(w io.Writer, tx *bolt.Tx) error {
+	buffered := bufio.NewWriterSize(w, bufferSize)
+	if err := writeList(buffered, tx.Cursor(), MetaBucket); err != nil {
+		return err
+	}
+	return buffered.Flush()
+}
+
+// writeList checks only the last write of each record, because a bufio.Writer keeps its first error.
+func writeList(w *bufio.Writer, cursor *bolt.Cursor, skipped string) error {
+	var previous []byte
+	for key, value := cursor.First(); key != nil; key, value = cursor.Next() {
+		if bytes.Compare(previous, key) >= 0 {
+			return fmt.Errorf("%w: the keys of a bucket are out of order", ErrCorrupt)
+		}
+		if previous = key; string(key) == skipped {
+			continue
+		}
+		var err error
+		if value != nil {
+			writeHead(w, recordValue, key, uint64(len(value)))
+			_, err = w.Write(value)
+		} else {
+			bucket := cursor.Bucket().Bucket(key)
+			writeHead(w, recordBucket, key, bucket.Sequence())
+			err = writeList(w, bucket.Cursor(), "")
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return w.WriteByte(recordEnd)
+}
+
+func writeHead(w *bufio.Writer, kind byte, key []byte, number uint64) {
+	head := binary.AppendUvarint(append(w.AvailableBuffer(), kind), uint64(len(key)))
+	_, _ = w.Write(binary.AppendUvarint(append(head, key...), number))
+}
