@@ -91,7 +91,7 @@ type hello struct {
 	vector      []version
 	instance    uint64 // see Gossip.instance; 0: not said
 	stance
-	departed bool // it is a farewell: see pods.go
+	farewell farewell
 }
 
 type page struct {
@@ -131,7 +131,7 @@ func encodeHello(h hello) []byte {
 		Cluster: clusterBytes(h.cluster), Node: h.node[:], Incarnation: h.incarnation, Vector: versionsToWire(h.vector),
 		Instance: h.instance, FoundsAlone: h.alone, NonVoting: h.nonVoting, Expect: uint32(h.expect),
 		Phase: uint32(h.phase), Charter: h.charter.String(), CallsFrom: h.from, Listed: h.listed, Missing: uint32(h.missing),
-		Departed: h.departed,
+		Departed: h.farewell != noFarewell, MayReturn: h.farewell == hasStopped,
 	}
 	return encode(m, formatVersion, kindHello)
 }
@@ -148,7 +148,14 @@ func decodeHello(b []byte) (hello, error) {
 	s := stance{alone: m.FoundsAlone, nonVoting: m.NonVoting, expect: int(m.Expect), phase: phase(m.Phase), charter: parseCharter(m.Charter)}
 	s.call = call{from: m.CallsFrom, listed: m.Listed, missing: int(m.Missing)}
 	vector, err := versionsFromWire(m.Vector)
-	return hello{from, m.Incarnation, vector, m.Instance, s, m.Departed}, err
+	h := hello{from, m.Incarnation, vector, m.Instance, s, noFarewell}
+	switch {
+	case m.Departed && m.MayReturn:
+		h.farewell = hasStopped
+	case m.Departed:
+		h.farewell = hasLeft
+	}
+	return h, err
 }
 
 func encodeDelta(cluster id.Cluster, u *update) []byte {

@@ -51,7 +51,7 @@ func TestMessagesRoundTrip(t *testing.T) {
 				t.Fatalf("%s: %+v, %v, want %+v", name, value, err, want)
 			}
 		}
-		h := hello{from, rapid.Uint64().Draw(t, "incarnation"), vector, rapid.Uint64().Draw(t, "instance"), stance{true, true, rapid.IntRange(0, 1000).Draw(t, "expect"), phaseReady, charter{testCluster(1), [3]id.Node{testNode(1)}}, call{"10.0.0.1:1", true, 3}}, true}
+		h := hello{from, rapid.Uint64().Draw(t, "incarnation"), vector, rapid.Uint64().Draw(t, "instance"), stance{true, true, rapid.IntRange(0, 1000).Draw(t, "expect"), phaseReady, charter{testCluster(1), [3]id.Node{testNode(1)}}, call{"10.0.0.1:1", true, 3}}, farewell(rapid.Int32Range(0, 2).Draw(t, "farewell"))}
 		check("hello", kindHello, encodeHello(h), func(b []byte) (any, error) { return decodeHello(b) }, h)
 		check("want", kindWant, encodeWant(from, vector), func(b []byte) (any, error) {
 			s, v, err := decodeWant(b)
@@ -179,7 +179,7 @@ func FuzzMessage(f *testing.F) {
 	}
 	update := d.own.current.collect(d.self, 0, 1000)
 	from := sender{testCluster(1), d.self}
-	f.Add(encodeHello(hello{from, 1, d.vector(), 1, stance{}, false}))
+	f.Add(encodeHello(hello{from, 1, d.vector(), 1, stance{}, noFarewell}))
 	f.Add(encodeDelta(from.cluster, &update))
 	f.Add(encodeWant(from, d.vector()))
 	f.Add(encodePage(page{from, append(d.announce(3, 3, true), update), true}))

@@ -43,7 +43,7 @@ type Gossip struct {
 	staying chan struct{}
 
 	appeals  chan struct{} // one for each node that is being asked whether it is dead
-	departed atomic.Bool   // this node's hello is a farewell
+	lastWord atomic.Int32  // the farewell in this node's hello
 
 	rekeying sync.Mutex // orders changes of keys
 
@@ -201,7 +201,7 @@ func (g *Gossip) helloWith(s stance) []byte {
 	g.tracker.mu.RLock()
 	vector := g.tracker.directory.vector()
 	g.tracker.mu.RUnlock()
-	return encodeHello(hello{sender{g.cluster(), g.config.Node}, g.incarnation(), vector, g.instance, s, g.departed.Load()})
+	return encodeHello(hello{sender{g.cluster(), g.config.Node}, g.incarnation(), vector, g.instance, s, farewell(g.lastWord.Load())})
 }
 
 // Addr returns the host and the port at which others reach this node's gossip:
@@ -405,14 +405,9 @@ func (g *Gossip) restate(wait time.Duration, change func(*identity)) {
 // After that the node takes part in nothing; Close is still needed.
 func (g *Gossip) Leave(ctx context.Context) error {
 	voters := g.confidants()
-	g.tracker.mu.Lock()
-	if g.tracker.closed || g.tracker.left {
-		g.tracker.mu.Unlock()
+	if !g.beginLeaving() {
 		return fmt.Errorf("leaving: %w", ErrClosed)
 	}
-	g.tracker.left = true
-	g.leaving.Add(1)
-	g.tracker.mu.Unlock()
 	result := make(chan error, 1)
 	go func() {
 		defer g.leaving.Done()
@@ -437,6 +432,18 @@ func (g *Gossip) Leave(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("leaving: %w", context.Cause(ctx))
 	}
+}
+
+// beginLeaving reports whether this is the node's first word that it goes. Close then waits for g.leaving.Done.
+func (g *Gossip) beginLeaving() bool {
+	g.tracker.mu.Lock()
+	defer g.tracker.mu.Unlock()
+	if g.tracker.closed || g.tracker.left {
+		return false
+	}
+	g.tracker.left = true
+	g.leaving.Add(1)
+	return true
 }
 
 // Close stops without leaving, as a restart does: the others notice by

@@ -201,7 +201,7 @@ func (t *tracker) takeHello(h hello) {
 		}
 		return
 	}
-	if h.departed {
+	if h.farewell != noFarewell {
 		t.takeFarewell(h)
 		return
 	}

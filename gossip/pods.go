@@ -9,10 +9,19 @@ import (
 )
 
 // A pod, that is a NonVoting node, relies on the voting nodes for what broadcasts do slowly or miss. It exchanges states
-// with one of them after it has joined, and with several when it leaves.
+// with one of them after it has joined, and with several when it leaves or stops.
 
 // catchUpRounds is how many push/pulls follow a join. The pause doubles after each, from timing.settle.
 const catchUpRounds = 4
+
+// farewell says whether a hello is the last word of a pod's process.
+type farewell int32
+
+const (
+	noFarewell farewell = iota
+	hasLeft
+	hasStopped // the pod counts as down, and may return; release 0.14 takes that for hasLeft
+)
 
 var errNoVoterAnswers = errors.New("no voting node has answered")
 
@@ -70,22 +79,19 @@ func (g *Gossip) confidants() []netip.AddrPort {
 }
 
 // tell exchanges states with voting nodes, and reports whether one has answered. The others then get a grace
-// period, since they may be dead. Without an answer it takes the whole limit, in which the broadcasts go out.
-// The caller keeps Close waiting.
+// period, since they may be dead. The caller keeps Close waiting.
 func (g *Gossip) tell(voters []netip.AddrPort, limit, grace time.Duration) (told bool) {
-	answers := make(chan struct{}, len(voters))
+	answers := make(chan bool, len(voters))
 	for _, voter := range voters {
-		g.owned.Go(func() {
-			if g.exchange(voter) == nil {
-				answers <- struct{}{}
-			}
-		})
+		g.owned.Go(func() { answers <- g.exchange(voter) == nil })
 	}
 	end := time.After(limit)
 	for range voters {
 		select {
-		case <-answers:
-			told, end = true, time.After(grace)
+		case answered := <-answers:
+			if answered {
+				told, end = true, time.After(grace)
+			}
 		case <-end:
 			return told
 		case <-g.ctx.Done():
@@ -97,14 +103,40 @@ func (g *Gossip) tell(voters []netip.AddrPort, limit, grace time.Duration) (told
 
 // leaveThrough is a pod's way to leave. Its last push/pulls carry memberlist's word that it has left, and a farewell.
 func (g *Gossip) leaveThrough(voters []netip.AddrPort) error {
-	g.departed.Store(true)
 	g.staying <- struct{}{}
 	defer func() { <-g.staying }()
-	_ = g.list.Load().Leave(time.Nanosecond) // it only reports that the broadcast is still queued
-	if !g.tell(voters, g.timing.leave/2, g.timing.tick/2) {
+	g.beginFarewell(hasLeft)
+	end := time.Now().Add(g.timing.leave / 2)
+	if !g.tell(voters, time.Until(end), g.timing.tick/2) {
+		_ = g.pause(g.ctx, time.Until(end)) // the broadcasts go out meanwhile
 		return errNoVoterAnswers
 	}
 	return nil
+}
+
+// SayFarewell precedes Close on a NonVoting node. The others then list the node as down at once, where they could take
+// minutes to notice. Unlike after Leave, they expect it back. It takes at most limit, and does nothing after Leave.
+func (g *Gossip) SayFarewell(limit time.Duration) {
+	voters := g.confidants()
+	if len(voters) == 0 || !g.beginLeaving() {
+		return
+	}
+	defer g.leaving.Done()
+	end := time.Now().Add(limit)
+	select {
+	case g.staying <- struct{}{}:
+	case <-time.After(limit): // the node is moving to another address
+		return
+	}
+	defer func() { <-g.staying }()
+	g.beginFarewell(hasStopped)
+	g.tell(voters, time.Until(end), 0) // if none answers, the others notice by themselves
+}
+
+// beginFarewell puts the farewell into the next push/pulls. The caller holds g.staying.
+func (g *Gossip) beginFarewell(f farewell) {
+	g.lastWord.Store(int32(f))
+	_ = g.list.Load().Leave(time.Nanosecond) // it only reports that the broadcast is still queued
 }
 
 // departure is the end of a process that has said farewell. Later events about that process do not undo it.
@@ -119,9 +151,9 @@ func (t *tracker) hasDeparted(node id.Node, incarnation uint64) bool {
 }
 
 // noteDeparture also remembers a node that is not known yet, because the farewell of a short job overtakes its join.
-func (t *tracker) noteDeparture(node id.Node, incarnation uint64) {
+func (t *tracker) noteDeparture(node id.Node, incarnation uint64, f farewell) {
 	if m, known := t.member(node); known && m.identity.incarnation <= incarnation {
-		m.identity.incarnation, m.identity.leaving = incarnation, true
+		m.identity.incarnation, m.identity.leaving = incarnation, f == hasLeft
 		t.takeEvent(nodeEvent{node: node, identity: m.identity, address: m.address, list: m.list})
 		t.membersChanged()
 	}
@@ -130,18 +162,18 @@ func (t *tracker) noteDeparture(node id.Node, incarnation uint64) {
 	}
 }
 
-// takeFarewell notes that a pod has left. memberlist's event would not tell that from a failure, if it overtakes the
+// takeFarewell notes that a pod has left or stopped. memberlist's event would not tell that from a failure, if it overtakes the
 // pod's last metadata. So a voting node that hears the farewell from the pod itself passes it on to all members.
 func (t *tracker) takeFarewell(h hello) {
 	if !t.hasDeparted(h.node, h.incarnation) {
-		t.noteDeparture(h.node, h.incarnation)
+		t.noteDeparture(h.node, h.incarnation, h.farewell)
 	}
 	if isFirstHand := h.instance != 0; !isFirstHand || t.config.NonVoting {
 		return
 	}
-	farewell := encodeHello(hello{sender: h.sender, incarnation: h.incarnation, departed: true})
+	packet := encodeHello(hello{sender: h.sender, incarnation: h.incarnation, farewell: h.farewell})
 	for node, m := range t.liveMembers() {
-		if err := t.list.Load().SendBestEffort(m.target(node), farewell); err != nil {
+		if err := t.list.Load().SendBestEffort(m.target(node), packet); err != nil {
 			t.log.Debug("passing a farewell on", "peer", node, "error", err)
 		}
 	}

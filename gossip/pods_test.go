@@ -45,6 +45,39 @@ func TestPodsLeaveWithoutWaitingForBroadcasts(t *testing.T) {
 	}
 }
 
+func TestPodsThatStopAreDownAndHaveNotLeft(t *testing.T) {
+	for name, change := range map[string]func(Config) Config{"one port": nil, "two ports": fleetWithTwoPorts} {
+		t.Run(name, func(t *testing.T) {
+			withPods(t, false, func(p *pods) {
+				voters, pods := p.fleet(2, 5, change)
+				stop := func(g *Gossip) {
+					began := time.Now()
+					g.SayFarewell(time.Second)
+					if err := g.Close(); err != nil || time.Since(began) > 100*time.Millisecond {
+						p.t.Errorf("after %v, Close returns %v", time.Since(began), err)
+					}
+				}
+				for _, g := range pods[2:] {
+					stop(g)
+				}
+				for _, wait := range []time.Duration{100 * time.Millisecond, 20 * time.Second} {
+					time.Sleep(wait)
+					for _, g := range slices.Concat(voters, pods[:2]) {
+						for _, gone := range pods[2:] {
+							if n, known := g.Node(gone.config.Node); !known || n.Alive || n.Left {
+								p.t.Fatalf("after %v, %s shows %+v", wait, g.config.AdvertiseHost, n)
+							}
+						}
+					}
+				}
+				for _, g := range slices.Concat(voters, pods[:2]) { // the last pods wait for no node that has gone
+					stop(g)
+				}
+			})
+		})
+	}
+}
+
 func TestVotingNodesHearAtOnceThatAPodIsLeaving(t *testing.T) {
 	withPods(t, false, func(p *pods) {
 		voters, pods := p.fleet(3, 1, nil)
@@ -85,7 +118,7 @@ func TestFarewellHoldsForOneProcess(t *testing.T) {
 		n, _ := g.Node(pod)
 		return n.Alive
 	}
-	farewell := hello{sender: sender{node: pod}, incarnation: 1, departed: true}
+	farewell := hello{sender: sender{node: pod}, incarnation: 1, farewell: hasLeft}
 	isAliveAfterEvent(1)
 	if g.tracker.takeHello(farewell); isAliveAfterEvent(1) {
 		t.Error("a late event revives a process that has left")
@@ -110,7 +143,7 @@ func TestFarewellThatOvertakesTheJoinHolds(t *testing.T) {
 			_, listed := g.Node(job)
 			return listed
 		}
-		g.tracker.takeHello(hello{sender: sender{node: job}, incarnation: 1, departed: true})
+		g.tracker.takeHello(hello{sender: sender{node: job}, incarnation: 1, farewell: hasLeft})
 		if isListedAfterEvent(true) || isListedAfterEvent(false) {
 			t.Error("a process that has left is shown as running, or as failed")
 		}

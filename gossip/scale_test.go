@@ -50,7 +50,7 @@ func TestScale(t *testing.T) {
 		for n, d := range directories {
 			now += 1000
 			from := directories[(n+nodes-1)%nodes]
-			b := encodeHello(hello{sender{testCluster(1), from.self}, 1, from.vector(), 1, stance{}, false})
+			b := encodeHello(hello{sender{testCluster(1), from.self}, 1, from.vector(), 1, stance{}, noFarewell})
 			hellos += len(b)
 			d.compare(from.self, from.vector(), now)
 			for more := true; more; {

@@ -354,7 +354,7 @@ func TestPeerThatKnowsALaterListOfOurs(t *testing.T) {
 	c.Logger = slog.New(slog.NewTextHandler(&out, nil))
 	m := start(t, c)
 	m.Found(testCluster(1))
-	b := encodeHello(hello{sender{testCluster(1), testNode(1)}, 1, []version{{testNode(0), epoch{9, 0}, 4}}, 0, stance{}, false})
+	b := encodeHello(hello{sender{testCluster(1), testNode(1)}, 1, []version{{testNode(0), epoch{9, 0}, 4}}, 0, stance{}, noFarewell})
 	m.tracker.inbox.putMessage(b)
 	for deadline := time.Now().Add(patience); !strings.Contains(out.String(), "set back"); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
