@@ -147,6 +147,10 @@ type Config struct {
 	// takes. Default one minute.
 	// Give all nodes the same: a leader goes by its own.
 	ReplaceAfter time.Duration
+	// VoteMoveTimeout is how long Shutdown waits for votes to move to nodes that stay, where a structure would
+	// otherwise lose its quorum with this node. Default 10 s. Above 17 s, Shutdown can exceed its 25 s by the difference.
+	// If it is negative, Shutdown moves no vote, which suits a cluster that is stopped node by node.
+	VoteMoveTimeout time.Duration
 	// SnapshotBandwidth bounds the bytes of snapshots that this node sends in a
 	// second, those that it receives, and, while changes are written, those that it stores in the
 	// background, so that they leave bandwidth for changes. A snapshot that the caller of a

@@ -315,14 +315,22 @@ type CopyCat interface {
 	// *LeaveError, when that came first.
 	Leave(ctx context.Context) error
 
-	// Shutdown ends the node, and moves no replica: it is for a restart (Leave is permanent),
-	// and for the last node of a cluster. Subscriptions end, with their unresolved proposals
+	// Shutdown ends the node. Unlike after Leave, the others expect it back.
+	//
+	// If a structure would lose its quorum with this node, because other voters stop too or are down, Shutdown has just
+	// enough votes moved to nodes that stay. It waits up to Config.VoteMoveTimeout for that, beside its other waits. If
+	// that time ends first, the log names the structures, and the node's disk must be kept. An ordinary restart moves nothing.
+	//
+	// All waits together end within 25 s. Only a lock that a copycat command holds through this node can delay Shutdown
+	// further, until the command ends or its TTL is over.
+	//
+	// Subscriptions end, with their unresolved proposals
 	// reported; when it returns, goroutines have ended and ports and files are free. It
 	// waits for unread errors to be read, a second if nobody reads and some seconds at most,
 	// but not for a SnapshotProvider that blocks, nor for the rest of a snapshot that is being
 	// loaded: that SnapshotConsumer returns ErrClosed. The goroutine of a consumer may
 	// call it, and a provider. Calling it again does nothing, but waits for a call that is
-	// in progress. The other nodes take the node for crashed, until it is back. One goroutine
+	// in progress. The other nodes list the node as down until it is back, a NonVoting node at once. One goroutine
 	// may stay for some seconds, which matters to tests that look for leaks: memberlist's last probe.
 	//
 	// It first gives the running handlers of Consume a second to finish, as Leave does. It then cancels the ready-made

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -25,6 +26,9 @@ type Cluster struct {
 	t        testing.TB
 	configs  []*copycat.Config
 	advanced time.Duration // by AdvanceTime
+
+	mu      sync.Mutex // guards started, because a test may start several nodes at once
+	started []copycat.CopyCat
 }
 
 // StartCluster starts a cluster of real nodes for a test. Each has a data center of its own
@@ -32,7 +36,7 @@ type Cluster struct {
 // test's output. Each change may alter a node's configuration before it starts.
 //
 // When it returns, all nodes know one another, so that a structure has three voters from the
-// beginning, if there are as many nodes. They are shut down when the test ends. A node that does not
+// beginning, if there are as many nodes. They are shut down together when the test ends. A node that does not
 // start ends the test. To test faults, or in virtual time, use [Simulate].
 //
 // It writes nothing to the user's home directory. Other nodes of this process can join without a setting. To let
@@ -45,6 +49,7 @@ func StartCluster(t testing.TB, nodes int, change ...func(*copycat.Config)) *Clu
 	c := &Cluster{t: t, Nodes: make([]copycat.CopyCat, nodes)}
 	dir := t.TempDir()
 	t.Cleanup(userkey.Hold())
+	t.Cleanup(c.shutDown)
 	for i := range nodes {
 		name := fmt.Sprintf("dc%d", i+1)
 		cfg := copycat.DefaultConfig()
@@ -81,10 +86,21 @@ func (c *Cluster) Start(node int) copycat.CopyCat {
 	if err != nil {
 		c.t.Fatalf("node %d: %v", node, err)
 	}
-	c.t.Cleanup(n.Shutdown)
+	c.mu.Lock()
+	c.started = append(c.started, n)
+	c.mu.Unlock()
 	c.Nodes[node] = n
 	c.host(node).AdvanceLogTime(c.advanced)
 	return n
+}
+
+// shutDown stops the nodes together. One by one, each would wait for its votes to move to the last ones.
+func (c *Cluster) shutDown() {
+	var stops sync.WaitGroup
+	for _, n := range c.started {
+		stops.Go(n.Shutdown)
+	}
+	stops.Wait()
 }
 
 // nodeLogger writes to the test's output. The key "node" names the node that logs, and "peer" another one.

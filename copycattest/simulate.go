@@ -86,7 +86,8 @@ func (s *Simulation) Isolate(node int) {
 // Heal restores all links. Latencies stay.
 func (s *Simulation) Heal() { s.c.Heal() }
 
-// Stop shuts a node down in order. It does nothing if the node is down.
+// Stop shuts a node down in order. It does nothing if the node is down. Like any Shutdown, it moves votes where a
+// structure would lose its quorum, so use Crash or Kill to take a quorum away.
 func (s *Simulation) Stop(node int) {
 	s.t.Helper()
 	s.c.Stop(s.check(node))

@@ -15,7 +15,7 @@ x-node: &node
     COPYCAT_HTTP: 0.0.0.0:8080
   # After copycat leave the exit code is 0, and a restarted node would rejoin.
   restart: on-failure
-  stop_grace_period: 30s
+  stop_grace_period: 30s # a shutdown takes up to 25 s
   read_only: true
   cap_drop: [ALL]
   # Keeps TCP's window across pauses. It applies to the container alone, and needs no privilege since Linux 4.15.

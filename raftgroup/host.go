@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -28,6 +29,7 @@ type Host struct {
 	balancer  balancer
 	stopped   stoppedReplicas
 	spares    spares
+	exiting   atomic.Bool // see BeginExit
 
 	mu          sync.Mutex // guards what follows
 	closed      bool

@@ -32,8 +32,8 @@ const (
 // AwaitGrowth precedes HandOver. It gives the groups that this node leads a moment to get the voters that they are about
 // to have, because they could not go on without this node before that. It moves and removes no vote.
 // answering counts the other voting nodes that answer now, since gossip still lists those that have just stopped.
-func (h *Host) AwaitGrowth(answering func(context.Context) int) {
-	ctx, cancel := h.env.Tasks.Within(h.env.Ctx, growthLimit)
+func (h *Host) AwaitGrowth(ctx context.Context, answering func(context.Context) int) {
+	ctx, cancel := h.env.Tasks.Within(ctx, growthLimit)
 	defer cancel()
 	h.env.ForgetNodes() // a node may have joined since the last tick
 	for _, g := range h.registry.replicas() {

@@ -71,6 +71,8 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		body, err = &grouppb.WritableResponse{}, srv.writable(ctx)
 	case wire.MethodStandby:
 		body, err = srv.serveStandby(ctx, request)
+	case wire.MethodExit:
+		body, err = srv.serveExit(request)
 	case wire.MethodLoad:
 		body, err = h.balancer.load(ctx)
 	default:

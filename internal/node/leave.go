@@ -61,6 +61,7 @@ func (n *Node) vacate(ctx context.Context) error {
 }
 
 // OnExit has Shutdown and Leave call evict before they end the node's sessions. It must return in bounded time.
+// No deadline cuts it short, because a lock would then pass on while its holder still relies on it.
 func (n *Node) OnExit(evict func()) { n.evict.Store(&evict) }
 
 // settle precedes the orderly end of the node's sessions.

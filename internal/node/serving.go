@@ -19,8 +19,8 @@ func (n *Node) UntilExit() (_ context.Context, done func()) {
 }
 
 // stopServing lets other nodes' calls end with a known outcome: running handlers answer, and new calls are refused.
-func (n *Node) stopServing() {
-	ctx, cancel := context.WithTimeout(n.ctx, servingLimit)
+func (n *Node) stopServing(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, servingLimit)
 	defer cancel()
 	drained, called := n.services.Drain()
 	n.servers.finish(ctx, servingLimit)

@@ -3,6 +3,6 @@
 // check all those groups at a constant cost. [Refusals] remembers nodes
 // that refuse connections and [Silence] suspects distant nodes that stop sending, so that followers can
 // campaign before the election timeout. [Owners] lists the nodes whose sessions expire early.
-// [Trackers] names the ways in which replicas combine that evidence.
+// [Exits] holds what the nodes that shut down report. [Trackers] names the ways in which replicas combine that evidence.
 // The caller sends the pings and wakes the groups.
 package liveness

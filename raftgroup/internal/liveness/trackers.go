@@ -13,6 +13,7 @@ type Trackers struct {
 	Refusals       Refusals // of nodes whose connections broke
 	Silence        *Silence // of nodes that lead groups of this one
 	Disconnections Disconnections
+	Exits          Exits
 
 	env *hostenv.Env // has gossip's view, and the nodes that have announced their shutdown
 }

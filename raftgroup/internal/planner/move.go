@@ -53,7 +53,8 @@ func (v *View) moveVoter(d *Decision, i int) {
 	}
 	old, next := v.Voters[i], slices.Clone(v.Voters)
 	next[i] = v.learnerOn(v.Move.To)
-	if slices.ContainsFunc(slices.Concat(v.Voters, next), func(r id.Replica) bool { return !v.counts(r) }) || v.waitsForWrite(d, what, next) {
+	allCount := !slices.ContainsFunc(slices.Concat(v.Voters, next), func(r id.Replica) bool { return !v.counts(r) })
+	if !allCount || !v.keepsStaying(next, false) || v.waitsForWrite(d, what, next) {
 		return
 	}
 	d.replaceVoter(old, next[i], what)

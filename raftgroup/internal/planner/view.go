@@ -33,6 +33,7 @@ type View struct {
 	Avoided           map[id.Node]bool    // asked to hold a replica, and did not get one
 	Retried           map[id.Node]bool    // if avoided, the leader asks them again even while the group is quiesced
 	GivenUp           map[id.Node]int     // asked again and again, avoided now or not: how often they were; others have 0
+	Failures          map[id.Node]int     // how often in a row nodes have refused a replica, or not answered
 	Refusals          map[id.Node]string  // what nodes that were asked to hold a replica said last
 	Stopped           map[id.Replica]bool // their node says that they have stopped, or they hang
 	Absent            map[id.Replica]bool // their node says that it does not have them
@@ -58,6 +59,9 @@ type View struct {
 	Degraded          []id.Node           // their links work badly: they get the lead only if the leader must go and nobody else can take it
 	Move              Move                // requested for balancing; zero: none
 
+	// Presence is nil unless some node shuts down. ShutdownWaits says that one waits for votes to move.
+	Presence      func(id.Node) api.Presence
+	ShutdownWaits bool
 	// WriteWaits estimates how long writers would wait with each other voter as the leader. It is called only to choose
 	// a successor. It may be nil, and may leave voters out.
 	WriteWaits func() map[id.Replica]time.Duration
@@ -101,6 +105,7 @@ type Decision struct {
 	Surplus       []id.Replica // learners that nobody needs
 	NoSpare       bool         // nobody can take a leaving voter's place, and few would be left
 	Sole          id.Replica   // it is to be the only voter, when it has shown that it writes
+	Rescues       bool         // a shutdown waits for Place and Change
 	Moving        bool         // View.Move is in progress
 	StayJoint     bool         // Change replaces the leader, so Raft must not leave the joint configuration by itself
 }
@@ -124,6 +129,7 @@ func wishedVoters(o grouplog.Options) int { return max(int(o.Voters)-1+int(o.Vot
 //     many as the old ones could, unless a node leaves in order or an operator
 //     wished for fewer; below three voters only when it has been clear for a
 //     while that nobody can take the leaving one's place, also no node that is merely down;
+//   - while a node shuts down, no change takes a vote to spare from the nodes that stay;
 //   - the number of voters never falls because nodes died, and is odd if it was;
 //   - who becomes a voter is a learner that has caught up, and who becomes the only one has just written.
 func (v *View) Decide() Decision {
@@ -137,6 +143,9 @@ func (v *View) Decide() Decision {
 		return d
 	}
 	v.derive()
+	if v.rescue(&d) {
+		return d
+	}
 	_ = v.handOverLead(&d) || v.lowerAsWished(&d) || v.replace(&d) || v.grow(&d) || v.improveSpread(&d) || v.followList(&d)
 	v.leadAsWished(&d)
 	v.addLearners(&d)
@@ -308,6 +317,9 @@ func (v *View) isSafe(next []id.Replica, fewer bool) bool {
 			}
 		}
 		return n - majority.Of(len(voters))
+	}
+	if !v.keepsStaying(next, fewer) {
+		return false
 	}
 	margin := slack(next)
 	return margin >= 0 && (fewer || margin >= slack(v.Voters))

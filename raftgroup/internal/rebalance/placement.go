@@ -1,7 +1,9 @@
 package rebalance
 
 import (
+	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"time"
 
@@ -15,6 +17,8 @@ import (
 const (
 	// placeRetry is the pause before a node that was asked to host a replica is asked again.
 	placeRetry = 3 * time.Second
+	// rescueRetry replaces it for a node that was busy, while a shutdown waits for the replica.
+	rescueRetry = 200 * time.Millisecond
 	// maxPlaceFailures is how often a node may fail to be asked, or refuse, before
 	// another one is picked for avoidTime.
 	maxPlaceFailures = 3
@@ -36,6 +40,7 @@ type placementRequest struct {
 	began      time.Time // the same, or later: what it does counts as progress until then
 	askedAt    time.Time
 	answered   bool // a call to it has ended
+	busy       bool // by its last answer
 	failures   int
 	avoidUntil time.Time // until then
 	cooldowns  int       // how often it has been avoided, and asked again in between
@@ -50,29 +55,34 @@ func newPlacementRequest(now time.Time) *placementRequest {
 // place asks nodes for replicas, unless the disk here stands still: they would wait in vain for their
 // ReplicaIDs, in places that other leaders need. Then it sees to it that this group has something to
 // write, or nothing would show that it needs another leader.
-func (b *Rebalancer) place(g *pass, nodes []id.Node) {
+func (b *Rebalancer) place(g *pass, nodes []id.Node, rescues bool) {
 	switch {
 	case len(nodes) == 0:
 	case g.Probes.DiskWait() < SilenceTime:
 		for _, node := range nodes {
-			b.requestReplica(g, node)
+			b.requestReplica(g, node, rescues)
 		}
 	case !g.Writing:
 		g.do(ProposeEmpty{})
 	}
 }
 
-// requestReplica asks a node to get a replica of this group, as often as is good.
-func (b *Rebalancer) requestReplica(g *pass, node id.Node) {
+// requestReplica asks a node to get a replica of this group, as often as is good. A rescue has seconds, so
+// only the node's own limit slows it down. A refusal is not repeated sooner, or a brief fault would get the node avoided.
+func (b *Rebalancer) requestReplica(g *pass, node id.Node, rescues bool) {
 	p := b.placements[node]
 	if p == nil {
-		if !g.Probes.MayPlace() {
+		if !rescues && !g.Probes.MayPlace() {
 			return // this node has begun enough; with one of the next ticks
 		}
 		p = newPlacementRequest(g.Now)
 		lazymap.Put(&b.placements, node, p)
 	}
-	if g.Now.Before(p.avoidUntil) || (!p.askedAt.IsZero() && g.Now.Sub(p.askedAt) < placeRetry) {
+	retry, level := placeRetry, slog.LevelInfo
+	if rescues && p.busy {
+		retry, level = rescueRetry, slog.LevelDebug
+	}
+	if g.Now.Before(p.avoidUntil) || (!p.askedAt.IsZero() && g.Now.Sub(p.askedAt) < retry) {
 		return
 	}
 	// It begins anew if it has been avoided for long enough, or was not wanted for a while. That may be
@@ -91,8 +101,8 @@ func (b *Rebalancer) requestReplica(g *pass, node id.Node) {
 		p.cooldowns++
 		return
 	}
-	p.askedAt = g.Now
-	g.Log.Info("asking a node to host a replica", "node", node.String())
+	p.askedAt, p.busy = g.Now, false
+	g.Log.Log(context.Background(), level, "asking a node to host a replica", "node", node.String())
 	g.do(AskToHost{Node: node})
 }
 
@@ -142,14 +152,14 @@ func (b *Rebalancer) OnPlacementAnswer(now time.Time, node id.Node, err error) {
 	if p == nil {
 		return
 	}
-	p.answered = true
-	if p.retried && (err == nil || errors.Is(err, api.ErrBusy)) {
+	p.answered, p.busy = true, errors.Is(err, api.ErrBusy)
+	if p.retried && (err == nil || p.busy) {
 		p.avoidUntil = now
 	}
 	switch {
 	case err == nil:
 		p.failures, p.why = 0, "it has agreed, and has not come to an end"
-	case errors.Is(err, api.ErrBusy):
+	case p.busy:
 		p.why = err.Error()
 		if now.Sub(p.firstAsked) < BusyTimeout {
 			p.began = now

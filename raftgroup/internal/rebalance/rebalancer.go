@@ -110,7 +110,7 @@ func (b *Rebalancer) HasAsked(node id.Node) bool { return b.placements[node] != 
 // rebalance compares where the replicas are with where they should be, and does what
 // follows from it.
 func (b *Rebalancer) rebalance(g *pass) {
-	if g.SlowClock && g.Now.Sub(b.settledAt) < settledInterval {
+	if g.SlowClock && !g.ShutdownWaits && g.Now.Sub(b.settledAt) < settledInterval {
 		return
 	}
 	if g.State.Options.Voters < b.wished {
@@ -149,7 +149,7 @@ func (b *Rebalancer) rebalance(g *pass) {
 		b.waits = d.Waits
 		g.do(PublishStatus{})
 	}
-	b.place(g, d.Place)
+	b.place(g, d.Place, d.Rescues)
 	switch {
 	case g.ChangePending:
 		// Raft drops its leave of a joint change while the lead is handed over.
@@ -222,6 +222,8 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 	v := &planner.View{
 		Structure: st.Group.Structure, Self: g.Self, Conf: st.Conf, Members: st.Members, Options: st.Options, Nodes: g.Nodes, Sites: g.Sites,
 		Active: map[id.Replica]bool{g.Self: true}, CaughtUp: map[id.Replica]bool{g.Self: true}, // the others mostly stay nil
+		Presence:          g.Presence,
+		ShutdownWaits:     g.ShutdownWaits,
 		Move:              b.wantedMove(g),
 		Degraded:          g.degradedNodes(),
 		WriteWaits:        func() map[id.Replica]time.Duration { return b.successorWaits(g) },
@@ -278,6 +280,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 	for node, p := range b.placements {
 		lazymap.Put(&v.Avoided, node, g.Now.Before(p.avoidUntil))
 		lazymap.Put(&v.Retried, node, true)
+		lazymap.Put(&v.Failures, node, p.failures)
 		lazymap.Put(&v.Refusals, node, p.why)
 		atIt := p.avoidUntil.IsZero() && p.failures == 0 && g.isGettingReplica(node)
 		if r, has := st.ReplicaOn(node); (!has || b.members[r].absent) && !atIt && p.cooldowns >= maxCooldowns {

@@ -32,6 +32,9 @@ type View struct {
 	Centers map[id.Node]string // data centers of the nodes that stay; only the choice of a leader needs them
 	Sites   map[id.Node]string // see planner.View.Sites
 
+	Presence      func(id.Node) api.Presence // see planner.View.Presence
+	ShutdownWaits bool
+
 	HeldBack []id.Node // their links have failed repeatedly: see liveness.Outages
 
 	TransferredAt   time.Time // when the last leadership transfer began

@@ -94,7 +94,7 @@ func (d *leaderDuties) tick(g *Replica) {
 	d.confirmEnd(g)
 	d.sendBacklogs(g)
 	d.addLearners(g)
-	if !g.isLeader() || g.now.Sub(d.lookedAt) < dutyInterval || !g.leadsNow() { // raft would forward what a deposed one proposes
+	if !g.isLeader() || !d.isDue(g) || !g.leadsNow() { // raft would forward what a deposed one proposes
 		return
 	}
 	if g.host.isFrozen(g.now) {
@@ -124,6 +124,11 @@ func (d *leaderDuties) tick(g *Replica) {
 		v.Centers = centers
 		d.act(g, d.rebalancer.Tick(v))
 	}
+}
+
+// isDue reports whether it is time to look after the group. It is with each tick while a shutdown waits for votes to move.
+func (d *leaderDuties) isDue(g *Replica) bool {
+	return g.now.Sub(d.lookedAt) >= dutyInterval || g.host.Exits.AnyWaits(g.now)
 }
 
 // dataCenters says who is in which data center, of this node and the others that stay.

@@ -28,6 +28,8 @@ const (
 	MethodPrefetch uint16 = 12
 	// MethodRoundTrips asks a node for its round trips to the other data centers.
 	MethodRoundTrips uint16 = 13
+	// MethodExit tells a node that the caller shuts down, and asks whether it does too.
+	MethodExit uint16 = 14
 
 	MethodAlter  uint16 = 16 // change a structure's options
 	MethodDelete uint16 = 17 // end a structure

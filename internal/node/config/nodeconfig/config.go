@@ -48,6 +48,7 @@ type Config struct {
 	DisableBalancing     bool
 	Profile              gossip.Profile
 	ReplaceAfter         time.Duration
+	VoteMoveTimeout      time.Duration
 	SnapshotBandwidth    int64
 	SnapshotEntries      uint64
 	SnapshotBytes        uint64
@@ -67,13 +68,14 @@ type Config struct {
 
 // Defaults and bounds.
 const (
-	DefaultHostname    = "127.0.0.1"
-	DefaultDataDir     = "./copy-cat-db/"
-	DefaultPort        = 11983
-	DefaultGossipPort  = 12983
-	defaultJoinTimeout = 30 * time.Second
-	DefaultPlace       = "default"
-	MaxProposalCeiling = 32 << 20
+	DefaultHostname        = "127.0.0.1"
+	DefaultDataDir         = "./copy-cat-db/"
+	DefaultPort            = 11983
+	DefaultGossipPort      = 12983
+	defaultJoinTimeout     = 30 * time.Second
+	defaultVoteMoveTimeout = 10 * time.Second
+	DefaultPlace           = "default"
+	MaxProposalCeiling     = 32 << 20
 )
 
 // WithDefaults returns an independent copy with the defaults filled in.
@@ -86,6 +88,7 @@ func (c *Config) WithDefaults() *Config {
 	d.Rack = cmp.Or(d.Rack, DefaultPlace)
 	d.Capacity = cmp.Or(d.Capacity, 1)
 	d.ReplaceAfter = cmp.Or(d.ReplaceAfter, time.Minute)
+	d.VoteMoveTimeout = cmp.Or(d.VoteMoveTimeout, defaultVoteMoveTimeout)
 	d.SnapshotBandwidth = cmp.Or(d.SnapshotBandwidth, 64<<20)
 	d.SnapshotEntries = cmp.Or(d.SnapshotEntries, 100_000)
 	d.SnapshotBytes = cmp.Or(d.SnapshotBytes, 64<<20)

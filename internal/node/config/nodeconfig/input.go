@@ -57,6 +57,10 @@ func (c *Config) CorrectInput() (warnings []Warning) {
 	if c.ReplaceAfter < time.Millisecond {
 		warn(unitRemedy, "ReplaceAfter is "+c.ReplaceAfter.String())
 	}
+	if c.VoteMoveTimeout > 0 && c.VoteMoveTimeout < time.Millisecond { // no vote could move
+		warn(unitRemedy, fmt.Sprintf("VoteMoveTimeout is %s, so the default of %s is used", c.VoteMoveTimeout, defaultVoteMoveTimeout))
+		c.VoteMoveTimeout = defaultVoteMoveTimeout
+	}
 	if c.ProposalTimeout > 0 && c.ProposalTimeout < time.Millisecond {
 		warn(unitRemedy, "ProposalTimeout is "+c.ProposalTimeout.String())
 	}

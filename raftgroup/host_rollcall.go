@@ -1,0 +1,163 @@
+package raftgroup
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
+	"github.com/copycat-replication/copycat/raftgroup/internal/liveness"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
+	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+)
+
+// rollCallTimeout is after how long a node that does not answer counts as down. It covers a handshake across an ocean.
+const rollCallTimeout = 2 * time.Second
+
+// rollCall keeps telling the voting nodes that this one shuts down, and asking whether they do.
+type rollCall struct {
+	host  *Host
+	asked map[id.Node]bool // only poll uses it
+
+	mu      sync.Mutex // guards what follows
+	answers map[id.Node]api.Presence
+	older   map[id.Node]bool
+	changed chan struct{} // closed and replaced when an answer changes
+	waits   bool
+}
+
+func newRollCall(h *Host) *rollCall {
+	return &rollCall{
+		host: h, asked: map[id.Node]bool{h.env.Node: true},
+		answers: map[id.Node]api.Presence{h.env.Node: api.Stops}, older: map[id.Node]bool{}, changed: make(chan struct{}),
+	}
+}
+
+// poll begins to ask the live nodes that vote or could vote, until ctx ends. It returns the answers so far, and a
+// channel that closes when they change. A voter that is known to be down need not fail to answer first.
+func (c *rollCall) poll(ctx context.Context, groups []*replica.Replica) (_ replica.NeedsNode, changed <-chan struct{}) {
+	h, voters := c.host, make(map[id.Node]bool)
+	for _, g := range groups {
+		st := g.SharedStatus()
+		for _, members := range [...]map[id.Replica]id.Node{st.Voters, st.Outgoing} {
+			for _, node := range members {
+				voters[node] = true
+			}
+		}
+	}
+	for _, n := range h.env.LiveNodes() {
+		if mayVote := voters[n.ID] || !n.IsClient(); mayVote && !c.asked[n.ID] {
+			c.asked[n.ID] = h.env.Spawn(func() { c.keepAsking(ctx, n.ID) })
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ask := replica.NeedsNode{Answers: maps.Clone(c.answers), Older: maps.Clone(c.older)}
+	for node := range voters {
+		if _, answered := ask.Answers[node]; !answered && (!c.asked[node] || h.rt.IsUnresponsive(node)) {
+			ask.Answers[node] = api.Down
+		}
+	}
+	return ask, c.changed
+}
+
+func (c *rollCall) keepAsking(ctx context.Context, node id.Node) {
+	env := c.host.env
+	for ctx.Err() == nil {
+		report := c.report()
+		request := &grouppb.ExitRequest{Waits: report.Waits, Stopping: encodeNodes(report.Stopping), Silent: encodeNodes(report.Silent)}
+		var answer grouppb.ExitResponse
+		err := env.AskWithin(ctx, rollCallTimeout, node, wire.MethodExit, request, &answer)
+		switch _, isSilent := errors.AsType[hostenv.CallError](err); {
+		case isSilent:
+			c.record(node, api.Down, false)
+		case answer.Stopping:
+			c.record(node, api.Stops, false)
+		default:
+			c.record(node, api.Stays, err != nil) // an older release refuses the method
+		}
+		_ = env.Sleep(ctx, exitPoll) // the loop checks ctx
+	}
+}
+
+func (c *rollCall) record(node id.Node, presence api.Presence, isOlder bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if before, answered := c.answers[node]; !answered || before != presence {
+		close(c.changed)
+		c.changed = make(chan struct{})
+	}
+	c.answers[node], c.older[node] = presence, isOlder
+}
+
+// setWaits says whether this node waits for votes to move. The leaders on this node hear it at once, and the others
+// with the next RPC.
+func (c *rollCall) setWaits(waits bool) {
+	c.mu.Lock()
+	c.waits = waits
+	c.mu.Unlock()
+	c.host.noteExit(c.report())
+}
+
+func (c *rollCall) report() liveness.ExitReport {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	report := liveness.ExitReport{Waits: c.waits}
+	for _, node := range slices.SortedFunc(maps.Keys(c.answers), id.Node.Compare) {
+		switch presence := c.answers[node]; {
+		case presence == api.Stops:
+			report.Stopping = append(report.Stopping, node)
+		case presence == api.Down && c.waits:
+			report.Silent = append(report.Silent, node)
+		}
+	}
+	return report
+}
+
+// serveExit hears that a node shuts down, and says whether this one does.
+func (srv rpcServer) serveExit(request []byte) (wire.ProtoMessage, error) {
+	var req grouppb.ExitRequest
+	if err := wire.Decode(request, &req); err != nil {
+		return nil, err
+	}
+	stopping, stoppingErr := decodeNodes(req.Stopping)
+	silent, silentErr := decodeNodes(req.Silent)
+	if err := errors.Join(stoppingErr, silentErr); err != nil {
+		return nil, err
+	}
+	h := srv.host
+	for _, n := range h.env.LiveNodes() {
+		// A connection that broke long ago must not keep a node from getting a vote.
+		if mayInherit := req.Waits && !n.NonVoting; mayInherit && h.rt.Disconnections.Has(n.ID) {
+			pinger{h}.probe(n.ID)
+		}
+	}
+	h.noteExit(liveness.ExitReport{Waits: req.Waits, Stopping: stopping, Silent: silent})
+	return &grouppb.ExitResponse{Stopping: h.exiting.Load()}, nil
+}
+
+func (h *Host) noteExit(report liveness.ExitReport) { h.rt.Exits.Note(report, h.env.Clock.Now()) }
+
+func encodeNodes(nodes []id.Node) (encoded [][]byte) {
+	for _, node := range nodes {
+		encoded = append(encoded, node[:])
+	}
+	return encoded
+}
+
+func decodeNodes(encoded [][]byte) ([]id.Node, error) {
+	nodes := make([]id.Node, len(encoded))
+	for i, b := range encoded {
+		var err error
+		if nodes[i], err = id.NodeFromBytes(b); err != nil {
+			return nil, err
+		}
+	}
+	return nodes, nil
+}

@@ -1,0 +1,84 @@
+package liveness
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
+)
+
+// exitFor is how long the report of a node that shuts down counts. The node repeats it until it closes its replicas.
+const exitFor = 2 * time.Second
+
+// Exits holds the reports of the nodes that shut down, this one included. Gossip would take longer than a shutdown
+// to spread what they say. It is safe for concurrent use.
+type Exits struct {
+	mu         sync.Mutex
+	reportedAt time.Time
+	waitedAt   time.Time
+	stopping   map[id.Node]time.Time
+	silent     map[id.Node]time.Time
+}
+
+// ExitReport is what a node that shuts down has found out.
+type ExitReport struct {
+	Waits    bool      // for votes to move
+	Stopping []id.Node // with the reporting node
+	Silent   []id.Node
+}
+
+// Note records a report.
+func (x *Exits) Note(report ExitReport, now time.Time) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.reportedAt = now
+	if report.Waits {
+		x.waitedAt = now
+	}
+	stamp := func(times *map[id.Node]time.Time, nodes []id.Node) {
+		maps.DeleteFunc(*times, func(_ id.Node, at time.Time) bool { return now.Sub(at) >= exitFor })
+		for _, node := range nodes {
+			if len(*times) < maxProcesses {
+				lazymap.Put(times, node, now)
+			}
+		}
+	}
+	stamp(&x.stopping, report.Stopping)
+	stamp(&x.silent, report.Silent)
+}
+
+// Any reports whether some node shuts down.
+func (x *Exits) Any(now time.Time) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return now.Sub(x.reportedAt) < exitFor
+}
+
+// AnyWaits reports whether some node's shutdown waits for votes to move.
+func (x *Exits) AnyWaits(now time.Time) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return now.Sub(x.waitedAt) < exitFor
+}
+
+// reported returns what the reports say of a node.
+func (x *Exits) reported(node id.Node, now time.Time) (stopping, silent bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return now.Sub(x.stopping[node]) < exitFor, now.Sub(x.silent[node]) < exitFor
+}
+
+// Presence combines the reports of the nodes that shut down with this node's own evidence.
+func (t *Trackers) Presence(node id.Node, now time.Time) api.Presence {
+	stopping, silent := t.Exits.reported(node, now)
+	switch {
+	case node != t.env.Node && (silent || t.SeemsDown(node)):
+		return api.Down
+	case stopping:
+		return api.Stops
+	}
+	return api.Stays
+}

@@ -1,0 +1,29 @@
+package liveness
+
+import (
+	"testing"
+	"time"
+
+	"github.com/copycat-replication/copycat/id"
+)
+
+func TestExitReportsCountUntilTheyAreNotRepeated(t *testing.T) {
+	t.Parallel()
+	var x Exits
+	began, waiting, other, silent := time.Unix(1, 0), id.Node{1}, id.Node{2}, id.Node{3}
+	x.Note(ExitReport{Waits: true, Stopping: []id.Node{waiting}, Silent: []id.Node{silent}}, began)
+	x.Note(ExitReport{Stopping: []id.Node{other}}, began.Add(exitFor/2))
+	for _, c := range []struct {
+		after         time.Duration
+		first, second bool // the report still counts
+	}{{exitFor / 2, true, true}, {exitFor, false, true}, {2 * exitFor, false, false}} {
+		now := began.Add(c.after)
+		waitingStops, _ := x.reported(waiting, now)
+		otherStops, _ := x.reported(other, now)
+		_, isSilent := x.reported(silent, now)
+		got := [...]bool{x.AnyWaits(now), waitingStops, isSilent, x.Any(now), otherStops}
+		if want := [...]bool{c.first, c.first, c.first, c.second, c.second}; got != want {
+			t.Errorf("after %v: %v, want %v", c.after, got, want)
+		}
+	}
+}
