@@ -44,9 +44,7 @@ func (r *Rig) Finish() *history.Report {
 	r.awaitSnapshots()
 	r.recorder.End()
 	report := r.check(max(bound, time.Duration(crowd()*float64(Bound))))
-	for _, n := range r.Nodes {
-		n.Shutdown()
-	}
+	r.Terminate(r.running()...) // one by one, their votes would move
 	return report
 }
 

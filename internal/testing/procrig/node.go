@@ -348,8 +348,18 @@ func (n *Node) Shutdown() {
 // Terminate ends the node in order with SIGTERM, as a service manager does.
 func (n *Node) Terminate() {
 	n.rig.t.Helper()
-	n.signal(syscall.SIGTERM)
-	n.awaitExit(callPatience)
+	n.rig.Terminate(n)
+}
+
+// Terminate ends nodes in order and at the same time.
+func (r *Rig) Terminate(nodes ...*Node) {
+	r.t.Helper()
+	for _, n := range nodes {
+		n.signal(syscall.SIGTERM)
+	}
+	for _, n := range nodes {
+		n.awaitExit(callPatience)
+	}
 }
 
 // Leave has the node leave its cluster, and gives it some time for that. Its

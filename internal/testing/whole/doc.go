@@ -46,6 +46,9 @@
 // TestFleets (fleet_test.go) has so many pods that its groups quiesce early, and further pods that join and leave together.
 // Its flag is whole.fleets.
 //
+// TestScaleIn (scalein_test.go) stops several voting nodes for good, also beside a partition. So does a fifth of TestSeeds'
+// seeds with faults. Its flag is whole.scaleins.
+//
 // TestStubProviders and TestLaggingReaders (channels_modes_test.go) check that channels lose no state and skip no change.
 // whole.channels sets their seeds.
 //

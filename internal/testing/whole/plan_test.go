@@ -76,6 +76,7 @@ type plan struct {
 	seed    uint64
 	mode    mode
 	voters  int // nodes that may vote
+	surplus int // the last of those, which a scale-in stops
 	regions int // data centers, if the structures list some of them for their voters; otherwise 0
 	length  time.Duration
 	gap     time.Duration // between two faults of one kind

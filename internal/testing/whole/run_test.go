@@ -91,6 +91,9 @@ func (w *world) run() {
 	w.awaitHealth()
 	w.awaitRotation()
 	w.checkUpgrade()
+	if w.surplus > 0 && !w.t.Failed() {
+		w.scaleIn()
+	}
 	w.ending.Store(true)
 	running.end()
 	for name, audit := range audits {
@@ -104,12 +107,16 @@ func (w *world) run() {
 	if w.on["settle"] && !w.t.Failed() {
 		w.awaitCleanup()
 	}
+	var stops sync.WaitGroup
 	for _, p := range w.c.Running() {
-		w.c.Stop(p.Index)
-		if open := w.c.Disk(p.Index).OpenFiles(); len(open) > 0 {
-			w.fail("open files", "%s: %v", p.Name, open)
-		}
+		stops.Go(func() {
+			w.c.Stop(p.Index)
+			if open := w.c.Disk(p.Index).OpenFiles(); len(open) > 0 {
+				w.fail("open files", "%s: %v", p.Name, open)
+			}
+		})
 	}
+	stops.Wait()
 }
 
 // connect gives a machine its links to the earlier ones.

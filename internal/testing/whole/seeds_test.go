@@ -27,8 +27,10 @@ func TestSeeds(t *testing.T) {
 				t.Parallel()
 			}
 			p := newPlan(seed)
+			p.force(p.mode != maintenance && p.rand("scale-in").IntN(5) == 0, "scale-in")
 			p.force(true, strings.FieldsFunc(*with, isComma)...)
 			p.force(false, strings.FieldsFunc(*without, isComma)...)
+			p.addSurplus()
 			run(t, p)
 		})
 	}
