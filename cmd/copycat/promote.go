@@ -60,7 +60,9 @@ func nextSteps(dir string) string {
 		"1. Send your clients to this data center. Programs must open their structures again.\n" +
 		"2. Stop no node until this returns: copycat wait " + display.Printable(dir) + "\n" +
 		"   Structures keep one voter while this data center has fewer than three voting nodes.\n" +
-		"3. Once the other data center has its link, it becomes the standby, and copycat backup -superseded saves what it alone had."
+		"3. Once the other data center has its link, it becomes the standby, and copycat backup -superseded saves what it alone had.\n" +
+		"4. If it is gone permanently, run copycat remove-node for each of its nodes.\n" +
+		"   Until then, this data center needs copycat resume whenever all its nodes restart together."
 }
 
 // showPromotion prints a report, and then the outcome. It returns a refusal as an error.

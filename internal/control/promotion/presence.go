@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io"
 	"syscall"
-	"time"
 
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/sys/errno"
@@ -28,12 +27,7 @@ type sighting struct {
 	call error
 	// visit is the only evidence that the node is lost.
 	visit visit
-	// roundTrip is the last one that this process has measured to the node, or 0.
-	roundTrip time.Duration
 }
-
-// slowRoundTrip is the round trip from which an answer may come too late for a probe.
-const slowRoundTrip = probeTime * 3 / 4
 
 // visit is an attempt to connect to a node at its advertised address, freshly resolved.
 type visit struct {
@@ -70,8 +64,6 @@ func (s sighting) judge() (_ presence, cause string) {
 		return inDoubt, "its address does not resolve: " + v.err.Error()
 	case v.cutShort:
 		return inDoubt, "its address accepts connections, but the handshake takes too long"
-	case v.timedOut && s.roundTrip >= slowRoundTrip:
-		return inDoubt, "it is silent, but a round trip to it last took " + s.roundTrip.Round(probePause).String()
 	case !v.foundNobody():
 		return inDoubt, v.err.Error()
 	case rpc.IsRejection(s.call) && !rpc.IsOtherProtocol(s.call): // for example behind a relay

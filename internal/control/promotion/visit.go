@@ -12,7 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/sys/oneport"
 )
 
-// lookupTime is how long a name may take to resolve. With probeTime, it fits into the coordinator's wait for a probe.
+// lookupTime is how long a name may take to resolve.
 const lookupTime = 1500 * time.Millisecond
 
 // visitor connects to a node at its advertised address. Unlike the transport, it falls back on no other address.
@@ -21,8 +21,8 @@ type visitor struct {
 	greet   func(ctx context.Context, node id.Node, address string, dial func(context.Context) (net.Conn, error)) error
 }
 
-// visit gives the node probeTime from the moment that its name has resolved.
-func (v visitor) visit(ctx context.Context, node id.Node, address string) visit {
+// visit waits for silence at most, from the moment that the node's name has resolved.
+func (v visitor) visit(ctx context.Context, node id.Node, address string, silence time.Duration) visit {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
 		return visit{ended: locating, err: err}
@@ -38,7 +38,7 @@ func (v visitor) visit(ctx context.Context, node id.Node, address string) visit 
 			return visit{ended: locating, err: err}
 		}
 	}
-	defer time.AfterFunc(probeTime, cancel).Stop()
+	defer time.AfterFunc(silence, cancel).Stop()
 	return <-done
 }
 
@@ -53,11 +53,9 @@ func (v visitor) connect(ctx context.Context, node id.Node, address string) visi
 	var dialError error
 	var last *watchedConn
 	err := v.greet(ctx, node, address, func(ctx context.Context) (net.Conn, error) {
-		last = &watchedConn{dialed: time.Now()}
-		if last.Conn, dialError = v.network.Dial(ctx, address); dialError != nil {
+		if last, dialError = v.dial(ctx, address); dialError != nil {
 			return nil, dialError
 		}
-		last.opened = time.Now()
 		return last, nil
 	})
 	result := visit{ended: dialing, err: err, timedOut: ctx.Err() != nil}
@@ -70,6 +68,24 @@ func (v visitor) connect(ctx context.Context, node id.Node, address string) visi
 		result.ended = proxying
 	}
 	return result
+}
+
+// dial tries again when the program's Dial has a time limit of its own, which ends the wait for a silent node early.
+// A limit below probeTime is too short for a distant site, so its error stays a doubt.
+func (v visitor) dial(ctx context.Context, address string) (*watchedConn, error) {
+	for {
+		began := time.Now()
+		conn, err := v.network.Dial(ctx, address)
+		if err == nil {
+			return &watchedConn{Conn: conn, dialed: began, opened: time.Now()}, nil
+		}
+		netError, isNetError := errors.AsType[net.Error](err)
+		_, unresolved := errors.AsType[*net.DNSError](err)
+		gaveUp := isNetError && netError.Timeout() && !unresolved
+		if !gaveUp || ctx.Err() != nil || time.Since(began) < probeTime {
+			return nil, err
+		}
+	}
 }
 
 // watchedConn tells a server that is silent from one that is far away.

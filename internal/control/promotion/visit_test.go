@@ -43,6 +43,13 @@ func TestVisit(t *testing.T) {
 	refusedBy := func(op, address string) func(context.Context) error {
 		return fails(&net.OpError{Op: op, Addr: net.TCPAddrFromAddrPort(netip.MustParseAddrPort(address)), Err: syscall.ECONNREFUSED})
 	}
+	givesUpAfter := func(limit time.Duration) func(context.Context) error {
+		return func(ctx context.Context) error {
+			ctx, cancel := context.WithTimeout(ctx, limit)
+			defer cancel()
+			return hangs(ctx)
+		}
+	}
 	greet := func(ctx context.Context, _ id.Node, _ string, dial func(context.Context) (net.Conn, error)) error {
 		if _, err := dial(ctx); err != nil {
 			return err
@@ -62,11 +69,13 @@ func TestVisit(t *testing.T) {
 		"no address":                {address: "", ended: locating},
 		"no such host":              {address: "gone.test:7", dial: hangs, ended: locating},
 		"the lookup hangs":          {address: node, lookup: time.Hour, dial: hangs, ended: locating, takes: lookupTime},
-		"silence":                   {address: node, dial: hangs, ended: dialing, takes: probeTime, timedOut: true},
-		"silence after a slow name": {address: node, lookup: time.Second, dial: hangs, ended: dialing, takes: time.Second + probeTime, timedOut: true},
+		"silence":                   {address: node, dial: hangs, ended: dialing, takes: silenceTime, timedOut: true},
+		"silence after a slow name": {address: node, lookup: time.Second, dial: hangs, ended: dialing, takes: time.Second + silenceTime, timedOut: true},
 		"a refusal":                 {address: node, dial: fails(syscall.ECONNREFUSED), ended: dialing},
-		"a silent server":           {address: node, dial: fails(nil), ended: greeting, takes: probeTime, timedOut: true},
-		"a name of an overlay":      {address: "overlay.test:7", programs: true, dial: hangs, ended: proxying, takes: probeTime, timedOut: true},
+		"a silent server":           {address: node, dial: fails(nil), ended: greeting, takes: silenceTime, timedOut: true},
+		"a name of an overlay":      {address: "overlay.test:7", programs: true, dial: hangs, ended: proxying, takes: silenceTime, timedOut: true},
+		"Dial has a time limit":     {address: node, programs: true, dial: givesUpAfter(3 * time.Second), ended: proxying, takes: silenceTime, timedOut: true},
+		"Dial gives up too soon":    {address: node, programs: true, dial: givesUpAfter(time.Second), ended: proxying, takes: time.Second},
 		"Dial cannot resolve it":    {address: node, programs: true, dial: fails(&net.DNSError{}), ended: locating},
 		"Dial goes directly":        {address: node, programs: true, dial: refusedBy("dial", "192.0.2.1:7"), ended: dialing},
 		"a proxy on another host":   {address: node, programs: true, dial: refusedBy("dial", "192.0.2.9:7"), ended: proxying},
@@ -82,7 +91,7 @@ func TestVisit(t *testing.T) {
 				port.Dialer = func(ctx context.Context, _, address string) (net.Conn, error) { return base.Dial(ctx, address) }
 			}
 			began := time.Now()
-			got := visitor{port, greet}.visit(t.Context(), id.Node{}, c.address)
+			got := visitor{port, greet}.visit(t.Context(), id.Node{}, c.address, silenceTime)
 			if took := time.Since(began); got.err == nil || got.ended != c.ended || got.timedOut != c.timedOut || took != c.takes {
 				t.Errorf("%s: got %+v after %v, want step %d after %v", name, got, took, c.ended, c.takes)
 			}
@@ -98,8 +107,9 @@ func TestVisitTellsASlowServerFromASilentOne(t *testing.T) {
 		cutShort  bool
 	}{
 		"silent and near":        {},
-		"silent and far":         {dialTakes: probeTime / 4},
-		"too far for an answer":  {dialTakes: probeTime / 2, cutShort: true},
+		"silent and far":         {dialTakes: silenceTime / 4},
+		"a congested link":       {dialTakes: 3 * time.Second, answers: true, cutShort: true},
+		"too far for an answer":  {dialTakes: silenceTime / 2, cutShort: true},
 		"it has begun to answer": {answers: true, cutShort: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -117,7 +127,7 @@ func TestVisitTellsASlowServerFromASilentOne(t *testing.T) {
 				<-ctx.Done()
 				return cmp.Or(err, ctx.Err())
 			}
-			if got := (visitor{port, greet}).visit(t.Context(), id.Node{}, "node.test:7"); !got.timedOut || got.cutShort != c.cutShort {
+			if got := (visitor{port, greet}).visit(t.Context(), id.Node{}, "node.test:7", silenceTime); !got.timedOut || got.cutShort != c.cutShort {
 				t.Errorf("%s: got %+v", name, got)
 			}
 		})

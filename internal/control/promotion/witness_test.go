@@ -4,9 +4,9 @@ import (
 	"context"
 	"testing"
 
+	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/transport"
-	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestWhatEndsTheWait(t *testing.T) {
@@ -45,23 +45,20 @@ func TestWhatEndsTheWait(t *testing.T) {
 
 func TestWhenTheOtherSiteCanHaveTakenOver(t *testing.T) {
 	t.Parallel()
-	self, far := id.Node{1}, id.Node{2}
-	here, there := map[id.Replica]id.Node{1: self}, map[id.Replica]id.Node{2: far}
+	self, far := gossip.Node{ID: id.Node{1}, Alive: true}, id.Node{2}
 	for name, c := range map[string]struct {
-		there   []id.Node
-		catalog api.GroupStatus
-		want    bool
+		there []gossip.Node
+		want  bool
 	}{
-		"its nodes were removed":       {nil, api.GroupStatus{Voters: there}, false},
-		"the catalog is only here":     {[]id.Node{far}, api.GroupStatus{Voters: here}, false},
-		"a voter there":                {[]id.Node{far}, api.GroupStatus{Voters: there}, true},
-		"a learner there":              {[]id.Node{far}, api.GroupStatus{Voters: here, Learners: there}, true},
-		"a former voter there":         {[]id.Node{far}, api.GroupStatus{Voters: here, Outgoing: there}, true},
-		"no copy of the catalog":       {[]id.Node{far}, api.GroupStatus{}, true},
-		"the copy is replaying":        {[]id.Node{far}, api.GroupStatus{Voters: here, Applied: 1, Commit: 2}, true},
-		"the copy has stopped running": {[]id.Node{far}, api.GroupStatus{Voters: here, Failed: true}, true},
+		"its nodes were removed":                {nil, false},
+		"its nodes have left":                   {[]gossip.Node{{ID: far, Left: true}}, false},
+		"it has only clients":                   {[]gossip.Node{{ID: far, NonVoting: true}}, false},
+		"it has a voting node":                  {[]gossip.Node{{ID: far, Alive: true}}, true},
+		"it is drained":                         {[]gossip.Node{{ID: far, Drained: true}}, true},
+		"it is down, as after a promotion here": {[]gossip.Node{{ID: far}}, true},
 	} {
-		if got := mayBeReplaced(c.there, &c.catalog, func(node id.Node) bool { return node == self }); got != c.want {
+		awaited := otherSiteVoters(append(c.there, self), func(node id.Node) bool { return node == far })
+		if got := len(awaited) > 0; got != c.want {
 			t.Errorf("%s: %t, want %t", name, got, c.want)
 		}
 	}

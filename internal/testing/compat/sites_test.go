@@ -165,8 +165,15 @@ func TestReleasedPromotionHolds(t *testing.T) {
 	forEachSitesFixture(t, promotionHolds)
 }
 
+// startPromoted starts the promoted site without the old one, so it has to be resumed.
+func (s *storedSites) startPromoted() []copycat.CopyCat {
+	nodes := s.start("Rome", "b1", "b2")
+	must(s.t, copycat.ResumeSite(s.ctx, nodes[0]))
+	return nodes
+}
+
 func promotionHolds(t *testing.T, s *storedSites) {
-	promoted := s.start("Rome", "b1", "b2")
+	promoted := s.startPromoted()
 	s.expectRecords(promoted[0])
 	set := s.expectContents(promoted[0], s.AfterPromotion.Contents)
 	must(t, set.Write(s.ctx, "after the upgrade"))
@@ -209,7 +216,7 @@ func rosterAndTimelineAreRead(t *testing.T, fixture string) {
 func TestReleasedArchiveContinues(t *testing.T) {
 	long.Only(t)
 	forEachSitesFixture(t, func(_ *testing.T, s *storedSites) {
-		s.continueArchive(s.start("Rome", "b1", "b2")[0], s.BeforePromotion, s.AfterPromotion)
+		s.continueArchive(s.startPromoted()[0], s.BeforePromotion, s.AfterPromotion)
 	})
 }
 

@@ -4,6 +4,8 @@ package procrig
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,6 +56,48 @@ func TestReleaseReturnsAfterAPromotion(t *testing.T) {
 	u.setPrimary(standby[0], "dc1")
 	u.writeAndCompare(primary[0], r.Others(primary[0])...)
 	u.backUp(primary[0])
+}
+
+// TestReleaseHelpsToPromoteBesideASilentSite has each build coordinate a promotion in a standby site that runs both.
+// The primary site is paused, so its machines accept connections and never answer.
+func TestReleaseHelpsToPromoteBesideASilentSite(t *testing.T) {
+	long.Only(t)
+	old := releaseBinary(t, lastRelease)
+	t.Parallel()
+	r := New(t, Options{SharedKey: true, DataCenters: []string{"dc1", "dc1", "dc2", "dc2"}, Complaints: []string{"superseded"}, Seed: newSeed()})
+	u := &upgrade{t: t, rig: r}
+	primary, standby := r.Nodes[:2], slices.Clone(r.Nodes[2:])
+	for _, n := range r.Nodes {
+		n.Binary = old
+	}
+	r.StartAll()
+	u.setPrimary(primary[0], "dc1")
+	u.writeAndCompare(primary[0])
+	slices.SortFunc(standby, func(a, b *Node) int { return strings.Compare(a.ID, b.ID) }) // the first one coordinates
+	u.restart(standby[1], "")
+	u.awaitCopies(primary[0], standby)
+	for _, n := range primary {
+		n.Stop()
+	}
+
+	r.Wait(time.Minute, "the release's plan", func() (bool, string) {
+		p, err := nodestatus.Promote.Call(t.Context(), standby[0].Dir, nodestatus.PromoteRequest{DryRun: true})
+		return err == nil && p.Refusal == "", fmt.Sprint(p.Refusal, err)
+	})
+
+	for i, binary := range []string{"", old} {
+		standby[i].Terminate()
+		standby[i].Binary = binary
+		standby[i].Start()
+	}
+	began := time.Now()
+	if refusal := u.promote(standby[0]); refusal != "" || time.Since(began) < 10*time.Second {
+		t.Fatalf("the promotion has ended after %v, with the refusal %q", time.Since(began), refusal)
+	}
+	for _, n := range primary {
+		n.Kill()
+	}
+	u.writeAndCompare(standby[0], standby[1])
 }
 
 func (u *upgrade) setPrimary(n *Node, site string) {

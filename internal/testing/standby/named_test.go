@@ -132,16 +132,13 @@ func TestNoPromotionBesideADistantPrimary(t *testing.T) {
 	}
 }
 
-// Over this link not even a dial or a ping returns within the probe.
+// Over this link a dial returns within the probe, but no handshake does.
 func TestNoPromotionBesideAPrimaryBeyondTheProbe(t *testing.T) {
 	twoSites(t, 1, func(_ *testing.T, s sites) {
-		m := s.open(0, "m")
+		s.open(0, "m")
 		s.settle()
-		s.SetLatency(0, 1, 1250*time.Millisecond)
-		for i := range 60 {
-			s.put(m, "k", i)
-			time.Sleep(time.Second)
-		}
+		s.SetLatency(0, 1, silenceTime*2/5)
+		s.restart(1)
 		s.refused(1, copycat.PromoteOptions{}, "n0", "may be running", "-other-site-stopped")
 		s.loseA()
 		s.promote(1, copycat.PromoteOptions{OtherSiteStopped: true})

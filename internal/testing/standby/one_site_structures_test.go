@@ -25,13 +25,13 @@ func TestPromotionOfThePrimaryBesideBusySingleVoters(t *testing.T) {
 		s.loseB()
 		s.SlowDisk(0, 5*time.Millisecond)
 		s.SlowDisk(1, 5*time.Millisecond)
-		ctx := s.within(8 * time.Second)
+		ctx := s.within(silenceTime + 6*time.Second)
 		promoted := make(chan error, 1)
 		go func() {
 			_, err := copycat.Promote(ctx, s.Node(0), copycat.PromoteOptions{})
 			promoted <- err
 		}()
-		time.Sleep(1900 * time.Millisecond) // the other site has two seconds to answer
+		time.Sleep(silenceTime - 100*time.Millisecond)
 		acknowledged := make([]int, len(maps))
 		var writers sync.WaitGroup
 		for i, m := range maps {

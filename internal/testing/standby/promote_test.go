@@ -66,7 +66,7 @@ func TestStandbyTakesOver(t *testing.T) {
 			s.put(s.open(3+i%3, name(i)), "after", 1)
 		}
 		s.put(s.open(4, "new"), "k", 1)
-		if t.Logf("returned after %v, and all took writes after %v", returned, time.Since(began)); time.Since(began) > 5*time.Second {
+		if t.Logf("returned after %v, and all took writes after %v", returned, time.Since(began)); time.Since(began) > silenceTime+3*time.Second {
 			t.Error("that is too slow")
 		}
 		for i := range maps {
@@ -277,7 +277,7 @@ func TestInterruptedPromotionContinues(t *testing.T) {
 			if attempts == 100 {
 				t.Fatal(err)
 			}
-			_, err = copycat.Promote(s.within(2*time.Second+time.Duration(attempts)*7*time.Millisecond), s.Node(3), copycat.PromoteOptions{})
+			_, err = copycat.Promote(s.within(silenceTime+time.Duration(attempts)*7*time.Millisecond), s.Node(3), copycat.PromoteOptions{})
 			if err != nil && attempts%3 == 2 {
 				s.Crash(2 + attempts%2)
 				s.ok(s.Start(2 + attempts%2))

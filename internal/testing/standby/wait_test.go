@@ -178,14 +178,57 @@ func TestRecoveryEndsTheWaitOnce(t *testing.T) {
 	})
 }
 
-func TestPromotedSiteRestartsAlone(t *testing.T) {
-	twoSites(t, 2, func(_ *testing.T, s sites) {
+// The old site is promoted again while the promoted one is down, whose machines then boot before their link.
+func TestPromotedSiteWaitsLikeAnyOther(t *testing.T) {
+	for _, outage := range []time.Duration{0, forgottenTime} {
+		t.Run(outage.String(), func(t *testing.T) {
+			twoSites(t, 2, func(_ *testing.T, s sites) {
+				heal := s.failOver()
+				s.settle()
+				time.Sleep(outage)
+				s.Crash(2)
+				s.Crash(3)
+				s.startAll(0, 1)
+				s.promote(0, copycat.PromoteOptions{})
+				s.put(s.open(0, "m"), "k", 4)
+				s.startAll(2, 3)
+				s.expectWaiting(2)
+				heal()
+				s.eventually("b gives way", 2*time.Minute, func() bool { return len(s.Node(2).Status().Superseded) > 0 })
+				s.expect(2, "m", "k", 4)
+			})
+		})
+	}
+}
+
+func TestPromotedSiteRestartsWithoutTheOldOne(t *testing.T) {
+	twoSites(t, 3, func(t *testing.T, s sites) {
+		old := []string{s.nodeID(0), s.nodeID(1), s.nodeID(2)}
+		restartWhole := func() {
+			for node := 3; node < 6; node++ {
+				s.Crash(node)
+			}
+			s.startAll(3, 4, 5)
+		}
 		s.failOver()
-		s.ok(s.Node(2).WaitHealthy(s.within(5 * time.Minute)))
-		s.Crash(2)
-		s.Crash(3)
-		s.startAll(2, 3)
-		s.put(s.open(3, "m"), "k", 3)
+		s.settle()
+		for node := 3; node < 6; node++ { // a rolling restart needs no step
+			s.Stop(node)
+			s.startAll(node)
+			s.put(s.open(node, "m"), "k", node)
+		}
+
+		restartWhole()
+		s.expectWaiting(3)
+		s.resume(3)
+		s.expect(4, "m", "k", 5)
+
+		for _, node := range old {
+			s.remove(3, node)
+		}
+		s.settle()
+		restartWhole()
+		s.put(s.open(5, "m"), "k", 6)
 	})
 }
 

@@ -54,7 +54,7 @@ type sitesSite struct {
 	up            bool
 	// leads means that the site has the majorities of its own history. After a promotion both sites do, until they meet.
 	leads bool
-	// alone means that the site was promoted, and has not met the other one since. It restarts without waiting.
+	// alone means that the site was promoted, and has not met the other one since.
 	alone bool
 	// waits means that the site has restarted, and must acknowledge nothing until it meets the other one.
 	waits bool
@@ -279,7 +279,7 @@ func (s *sitesRun) bringBack(site *sitesSite) {
 		s.end(site.nodes...)
 	}
 	// A configured AwaitOtherSite runs out before the start returns.
-	mustWait := s.AwaitOtherSite == 0 && !site.alone
+	mustWait := s.AwaitOtherSite == 0
 	start := s.startSite
 	if meets && mustWait && s.Named && s.diverged() && s.chance(0.5) {
 		start = s.bootBeforeNames
@@ -329,8 +329,8 @@ func (s *sitesRun) promote(site *sitesSite) {
 		}
 	}
 	if s.chance(0.25) {
-		// The command first gives the other site two seconds to answer.
-		limit := 2*time.Second + virtual.Between(s.r, 0, virtual.Pick(s.r, 30*time.Millisecond, time.Second))
+		// The command first gives a silent site ten seconds to answer, and one that refuses connections up to two.
+		limit := virtual.Pick(s.r, 2*time.Second, 10*time.Second, 10*time.Second) + virtual.Between(s.r, 0, virtual.Pick(s.r, 30*time.Millisecond, time.Second))
 		err := s.once(limit, promote)
 		s.c.Note("the first attempt has ended: %.100v", err)
 		if s.chance(0.5) {
