@@ -46,10 +46,8 @@ type CommitApplier interface {
 }
 
 // CommitChanges is one log entry of a batch. Its fields Commit and Changes are the arguments of ApplyCommit.
-type CommitChanges = struct {
-	Commit  Commit
-	Changes [][]byte
-}
+// See [github.com/copycat-replication/copycat/raftgroup/api.CommitChanges].
+type CommitChanges = engine.CommitChanges
 
 // BatchApplier is a CommitApplier that takes several log entries in one call. A [Durable] then needs one transaction
 // for a backlog, and one for all the writes that commit while its previous transaction runs.

@@ -71,6 +71,18 @@ type CommitApplier interface {
 	ApplyCommit(c Commit, changes [][]byte) (results []any)
 }
 
+// CommitChanges is one log entry of a batch.
+type CommitChanges struct {
+	Commit  Commit
+	Changes [][]byte
+}
+
+// BatchApplier is an optional interface of a StateMachine. See copycat.BatchApplier.
+type BatchApplier interface {
+	CommitApplier
+	ApplyCommits(batch []CommitChanges) (results []any, err error)
+}
+
 // SessionObserver is an optional interface of a StateMachine. See copycat.SessionObserver.
 type SessionObserver interface {
 	OnSession(c Commit, change SessionChange)

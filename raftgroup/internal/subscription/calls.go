@@ -1,6 +1,8 @@
 package subscription
 
 import (
+	"time"
+
 	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -14,6 +16,8 @@ import (
 // extensions holds the optional interfaces of a state machine that any entry may need.
 type extensions struct {
 	applier  api.CommitApplier
+	batcher  api.BatchApplier
+	durable  api.Durable
 	observer api.SessionObserver
 	timers   api.TimerHandler
 	epochs   api.EpochObserver
@@ -26,6 +30,8 @@ type extensions struct {
 
 func extensionsOf(user api.StateMachine) (x extensions) {
 	x.applier, _ = user.(api.CommitApplier)
+	x.batcher, _ = user.(api.BatchApplier)
+	x.durable, _ = user.(api.Durable)
 	x.observer, _ = user.(api.SessionObserver)
 	x.timers, _ = user.(api.TimerHandler)
 	x.epochs, _ = user.(api.EpochObserver)
@@ -77,12 +83,13 @@ func (m *machine) beginHistory(at *grouplog.State) {
 
 // applyChanges calls ApplyCommit or Apply.
 func (m *machine) applyChanges(at *grouplog.State, e *grouplog.Delivery) []any {
-	if env := m.env; env.ObserveApply != nil {
-		began := env.Clock.Now()
-		defer func() { env.ObserveApply(env.Clock.Now().Sub(began)) }()
+	if m.env.ObserveApply != nil {
+		defer m.observeApply(m.env.Clock.Now())
 	}
 	if m.applier == nil {
 		return m.cfg.Machine.Apply(e.First, e.Payloads)
 	}
 	return m.applier.ApplyCommit(at.Commit(m.cluster, e, position.CallLast, e.Proposer()), e.Payloads)
 }
+
+func (m *machine) observeApply(began time.Time) { m.env.ObserveApply(m.env.Clock.Now().Sub(began)) }

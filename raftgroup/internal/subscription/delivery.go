@@ -370,7 +370,7 @@ func (dl *delivery) idle(d *deliverer) {
 	if dl.machine == nil {
 		dl.direct.lend(d)
 	} else if cap(dl.machine.batch.changes) > maxBatchChanges {
-		dl.machine.batch.changes = nil
+		dl.machine.batch = batch{}
 	}
 }
 

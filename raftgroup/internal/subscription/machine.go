@@ -37,7 +37,7 @@ type machine struct {
 	cluster id.Cluster
 	calls   api.CallObserver // may be nil
 	extensions
-	batch   batch // of a handle
+	batch   batch // of a handle or a BatchApplier
 	size    stateSize
 	resume  resumption
 	digests atomic.Pointer[[]divergence.Vote]
@@ -91,6 +91,9 @@ func (dl *delivery) deliverToMachine(d *deliverer) bool {
 	switch {
 	case r == nil && m.handle != nil:
 		m.addToBatch(d)
+		return true
+	case r == nil && m.batcher != nil:
+		m.addCommit(d)
 		return true
 	case r == nil:
 		m.apply(d)

@@ -76,6 +76,9 @@ func (h *highWater) position() api.Position {
 
 // enter prepares the machine for the delivery e, which led to the state at, and may reduce e.
 func (m *machine) enter(at *grouplog.State, e *grouplog.Delivery, session uint64) {
+	if m.batcher != nil && e.Kind != grouplog.DeliverPayloads {
+		m.applyBatch() // this entry may cause other calls
+	}
 	m.reach(at)
 	if m.resume.skipping {
 		m.skipEntry(at, e)

@@ -112,11 +112,10 @@ func (m *machine) verifyStored(at *grouplog.State) {
 
 // savePosition has a durable state machine store that it is complete as of a snapshot's position.
 func (m *machine) savePosition(at *grouplog.State) {
-	durable, ok := m.cfg.Machine.(api.Durable)
-	if !ok || m.broken != nil {
+	if m.durable == nil || m.broken != nil {
 		return
 	}
-	err := m.call("SavePosition", func() error { return durable.SavePosition(at.Position(m.cluster, position.CallLast)) })
+	err := m.call("SavePosition", func() error { return m.durable.SavePosition(at.Position(m.cluster, position.CallLast)) })
 	if err != nil && m.broken == nil {
 		m.fail(fmt.Errorf("structure %s: %w", m.cfg.Structure, err), nil)
 	}
