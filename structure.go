@@ -115,6 +115,9 @@ func (a *api) CreateDataStructure(ctx context.Context, s *ID, opts ...Allocation
 // base, the snapshot may have any size, and it cannot lose silently against an empty subscriber: if the
 // structure exists, the error is ErrExists. A wrong size is ErrConfig.
 //
+// A structure that has no base yet holds nothing, and is replaced together with its options. A first subscription
+// leaves such a structure if it fails, as with ErrExistingData. That needs a structure without [WithReadDelay].
+//
 // The structure appears only when the snapshot is stored. It starts with one voter on this node, so keep
 // the original data until WaitHealthy returns. Writes wait for the other voters as after RestoreStructure, whose errors also apply.
 // To create an encrypted structure, pass the result of [Encrypted] as cc.

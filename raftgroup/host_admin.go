@@ -58,6 +58,16 @@ func (h *Host) EndGroup(ctx context.Context, s id.Structure, birth uint64, hints
 	return time.Duration(resp.LeaseTtl), nil
 }
 
+// EndUnusedGroup is EndGroup for a structure that has no base, and so has never had any state. Any other is left as it is,
+// with ErrInvalidOptions. A leader of release 0.14 does not know the request, so the call then lasts until ctx ends.
+func (h *Host) EndUnusedGroup(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) error {
+	_, err := h.askGroup(ctx, s, hints, wire.MethodDeleteUnused, &grouppb.DeleteRequest{Structure: s[:], Birth: birth}, &grouppb.DeleteResponse{})
+	if errors.Is(err, api.ErrDeleted) {
+		return nil
+	}
+	return err
+}
+
 // TransferLeadership has this node, which leads a structure, begin to hand it to the voter on another node.
 // The transfer may still fail. ErrNotLeader says that this node does not lead.
 func (h *Host) TransferLeadership(ctx context.Context, s id.Structure, to id.Node) error {
@@ -114,7 +124,7 @@ func (srv rpcServer) serveAlter(ctx context.Context, request []byte) (wire.Proto
 }
 
 // serveDelete answers who asks for the end of a structure: see replica.Delete.
-func (srv rpcServer) serveDelete(ctx context.Context, request []byte) (wire.ProtoMessage, error) {
+func (srv rpcServer) serveDelete(ctx context.Context, request []byte, how replica.Delete) (wire.ProtoMessage, error) {
 	h := srv.host
 	var req grouppb.DeleteRequest
 	s, err := wire.StructureAsked(request, &req)
@@ -125,5 +135,5 @@ func (srv rpcServer) serveDelete(ctx context.Context, request []byte) (wire.Prot
 	if !ok {
 		return nil, fmt.Errorf("structure %s, born at %d: %w", s, req.Birth, api.ErrUnknownGroup)
 	}
-	return replica.Ask(ctx, g, replica.Delete{})
+	return replica.Ask(ctx, g, how)
 }

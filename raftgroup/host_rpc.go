@@ -37,7 +37,9 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 	case wire.MethodAlter:
 		body, err = srv.serveAlter(ctx, request)
 	case wire.MethodDelete:
-		body, err = srv.serveDelete(ctx, request)
+		body, err = srv.serveDelete(ctx, request, replica.Delete{})
+	case wire.MethodDeleteUnused:
+		body, err = srv.serveDelete(ctx, request, replica.Delete{OnlyUnused: true})
 	case wire.MethodStanding:
 		body, err = serveReplica(srv, request, func(g *replica.Replica, req *grouppb.ReplicaRequest) (wire.ProtoMessage, error) {
 			return replica.Ask(ctx, g, replica.Standing{Request: req, From: from})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
@@ -26,8 +27,27 @@ func (l *Service) CreateFromSnapshot(ctx context.Context, s *id.Structure, snaps
 	}
 	ctx, cancel := l.Node.Within(ctx)
 	defer cancel()
+	if err := l.deleteUnused(ctx, *s); err != nil {
+		return l.Node.Explain(err)
+	}
 	if err = l.Adopt(ctx, export, s); errors.Is(err, raftgroup.ErrMalformedExport) {
 		return fault.Config("the snapshot is shorter or longer than its stated size")
 	}
 	return err
+}
+
+// unusedPatience bounds the question whether a structure is unused. It is longer than an election.
+const unusedPatience = 5 * time.Second
+
+// deleteUnused deletes a structure that has no base, as a first subscription leaves it if that fails.
+// It leaves any other to Adopt's refusal, also one whose leader does not answer.
+func (l *Service) deleteUnused(ctx context.Context, s id.Structure) error {
+	asking, cancel := context.WithTimeout(ctx, unusedPatience)
+	defer cancel()
+	record, err := l.Catalog.Record(asking, s)
+	exists := err == nil && record.Lives()
+	if exists && l.Host.EndUnusedGroup(asking, s, record.Incarnation.Birth, record.Nodes()...) == nil {
+		return l.Catalog.DeleteRecord(ctx, record)
+	}
+	return nil
 }

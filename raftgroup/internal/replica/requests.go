@@ -202,10 +202,18 @@ func (ask Alter) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 }
 
 // Delete asks the leader to delete the structure.
-type Delete struct{}
+type Delete struct {
+	OnlyUnused bool // refuse if the structure has a base
+}
 
 // serve has the end of the structure committed.
-func (Delete) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
+func (r Delete) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
+	// Under a read delay a deletion takes two entries, and a base could commit between them.
+	mayBeUsed := g.state != nil && (g.state.BaseSet || g.state.ReadDelay != nil)
+	if r.OnlyUnused && mayBeUsed {
+		reply(nil, fmt.Errorf("group %s: %w: the structure is in use", g.key, api.ErrInvalidOptions))
+		return
+	}
 	if g.state != nil && g.state.Deleted {
 		reply(&grouppb.DeleteResponse{LeaseTtl: int64(leaseTTL(g))}, nil) // applied here, so it is committed, whoever leads
 		return
@@ -216,6 +224,10 @@ func (Delete) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 	}
 	if g.state.IsDeleting() {
 		reply(nil, errDeleting(g))
+		return
+	}
+	if r.OnlyUnused && (g.state.Index < g.lastIndex || g.rn.HasReady()) {
+		reply(nil, fmt.Errorf("group %s: %w: an entry that is not applied yet may be a base", g.key, api.ErrBusy))
 		return
 	}
 	g.records.commitRecord(g, grouplog.KindDeleted, func(nonce [16]byte) wire.ProtoMessage { return &grouppb.Deleted{Nonce: nonce[:]} }, func(_ grouplog.Outcome, err error) {

@@ -39,6 +39,9 @@ const (
 	// MethodTakeSnapshot asks a replica to describe its group, or to invite one of its subscribers to produce a snapshot.
 	MethodTakeSnapshot uint16 = 22
 
+	// MethodDeleteUnused is MethodDelete for a structure that has no base. The leader refuses any other.
+	MethodDeleteUnused uint16 = 23
+
 	MethodEntries  uint16 = 24 // a replica that cannot read its log asks for committed entries
 	MethodRead     uint16 = 25 // a read barrier asks up to where the log is committed
 	MethodHealth   uint16 = 26 // a node asks a leader whether all voters are there, and how far
