@@ -6,6 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
 
@@ -48,6 +49,17 @@ func (o *subscriptionOwner) NoteBroken(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.subscribers.broken[o.session.Config().Structure] = err
+}
+
+func (o *subscriptionOwner) NoteDatabase(err error) {
+	h, s := o.host, o.session.Config().Structure
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if err == nil {
+		delete(h.subscribers.databases, s)
+	} else {
+		lazymap.Put(&h.subscribers.databases, s, err)
+	}
 }
 
 func (o *subscriptionOwner) ExplainConflict(err error) error {

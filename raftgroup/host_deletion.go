@@ -21,6 +21,7 @@ func (reg *registry) NotCurrent(g *replica.Replica) {
 	if reg.current[g.Key().Structure] == g {
 		delete(reg.current, g.Key().Structure)
 		delete(h.subscribers.broken, g.Key().Structure)
+		delete(h.subscribers.databases, g.Key().Structure)
 	}
 	lazymap.Put(&reg.unpublished, g.Key(), true)
 }

@@ -59,6 +59,7 @@ type joinState struct {
 	gone    bool  // the structure was deleted, and nobody has wanted it since
 	lastErr error // of the last attempt, for operators
 
+	seeding   bool // the present attempt is fetching the snapshot
 	delegated bool // the present attempt waits for a neighbor's transfer
 
 	// How it goes, for the leader that has asked for it.
@@ -234,6 +235,13 @@ func (js *joins) IsJoining(s id.Structure) bool {
 	js.host.mu.Lock()
 	defer js.host.mu.Unlock()
 	return js.joining[s] != nil
+}
+
+// noteSeeding records whether a join's attempt is fetching its snapshot.
+func (js *joins) noteSeeding(s id.Structure, seeding bool) {
+	js.host.mu.Lock()
+	defer js.host.mu.Unlock()
+	js.joining[s].seeding = seeding
 }
 
 // noteDelegated records whether a join's attempt waits for a neighbor's transfer.

@@ -277,6 +277,8 @@ func (n *joiner) seed(h *Host) error {
 	}
 	dir := snapfiles.Dir{Key: p.genesis.Group, LocalID: n.localID, Files: new(snapfiles.Files)}
 	defer n.renewGrant(h)()
+	h.joins.noteSeeding(n.structure, true)
+	defer h.joins.noteSeeding(n.structure, false)
 	sources, tried := p.members, int64(0)
 	if delegate, ok := n.delegate(h.env); ok && snapfiles.IsWorthDelegating(p.snapshot.Ref) {
 		h.joins.noteDelegated(n.structure, true)

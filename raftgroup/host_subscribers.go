@@ -24,6 +24,7 @@ type subscribers struct {
 	subCount      uint64                              // subscriptions so far
 	waiting       map[id.Structure][]*replica.Session // subscriptions without a replica
 	broken        map[id.Structure]error              // a state machine here has failed, and nobody has subscribed since
+	databases     map[id.Structure]error              // a Durable here has failed, and none has caught up since
 	slowConsumers atomic.Uint64                       // warnings so far
 }
 
@@ -257,6 +258,9 @@ func (h *Host) SubscriptionObstacles() api.SubscriptionObstacles {
 		var last error
 		if j := h.joins.joining[s]; j != nil {
 			last = j.lastErr
+			if j.seeding && j.fails == nil {
+				lazymap.Put(&o.Downloading, s, true)
+			}
 		}
 		lazymap.Put(&o.NoReplica, s, last)
 	}
@@ -264,6 +268,13 @@ func (h *Host) SubscriptionObstacles() api.SubscriptionObstacles {
 		s.AddObstacles(&o)
 	}
 	return o
+}
+
+// FailedDatabases returns the last error of each Durable that has failed and not caught up since. The result belongs to the caller.
+func (h *Host) FailedDatabases() map[id.Structure]error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return maps.Clone(h.subscribers.databases)
 }
 
 // Backlog returns how many of a replica's changes the slowest subscriber on this host has yet to apply or receive.

@@ -72,6 +72,8 @@ type SubscriptionObstacles struct {
 	// NoReplica lists those that wait for a replica, with the error of the last attempt
 	// to get one; nil if none has failed.
 	NoReplica map[id.Structure]error
+	// Downloading lists those of NoReplica whose snapshot is being fetched, unless the last attempt has brought nothing.
+	Downloading map[id.Structure]bool
 	// NoSession lists those that the group refuses with ErrTooManySessions.
 	NoSession map[id.Structure]error
 	// Slow lists those whose consumer or state machine is stalled now, with ErrSlowConsumer.

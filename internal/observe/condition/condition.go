@@ -90,6 +90,7 @@ const (
 	NoReplica              = "no_replica"
 	NoSession              = "no_session"
 	StateMachineFailed     = "state_machine_failed"
+	DatabaseFailed         = "database_failed"
 	FrozenReads            = "frozen_reads"
 	KeeperStuck            = "keeper_stuck"
 	ProviderFailed         = "provider_failed"

@@ -136,6 +136,8 @@ func TestConditionsOfFacts(t *testing.T) {
 		"superseded":        {Facts{Superseded: []id.Group{group}, Joining: joining}, "[warning replica_superseded]", api.ErrRebuilt},
 
 		"no replica":       {Facts{Obstacles: obstacles{NoReplica: stuck}}, "[critical no_replica]", fault.ErrNoReplica},
+		"first download":   {Facts{Obstacles: obstacles{NoReplica: stuck, Downloading: joining}}, "[warning no_replica]", fault.ErrNoReplica},
+		"failed database":  {Facts{FailedDatabases: stuck}, "[critical database_failed]", broken},
 		"no session":       {Facts{Obstacles: obstacles{NoSession: stuck}}, "[critical no_session]", broken},
 		"panicked machine": {Facts{Obstacles: obstacles{Failed: stuck}}, "[critical state_machine_failed]", broken},
 		"failed provider":  {Facts{Obstacles: obstacles{Provider: stuck}}, "[warning provider_failed]", broken},

@@ -2,10 +2,13 @@ package health
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/dustin/go-humanize/english"
 )
 
 // Faults lists the handles that the monitor asks for one kind of fault. It is safe for concurrent use.
@@ -46,6 +49,19 @@ func (k *Faults) causes() map[id.Structure]error {
 		}
 	}
 	return causes
+}
+
+// databaseConditions name no structure: the database is a part of this node, so clients should use another node.
+func (f *Facts) databaseConditions() []Condition {
+	if len(f.FailedDatabases) == 0 {
+		return nil
+	}
+	first := slices.MinFunc(slices.Collect(maps.Keys(f.FailedDatabases)), func(a, b id.Structure) int { return slices.Compare(a[:], b[:]) })
+	return []Condition{{
+		Kind: condition.DatabaseFailed, Severity: condition.Critical,
+		Cause:  fmt.Errorf("%s failed: %w", english.Plural(len(f.FailedDatabases), "durable state machine has", "durable state machines have"), f.FailedDatabases[first]),
+		Remedy: "repair the database or its disk, or run a version that knows the change; KeepOpen then resumes by itself, and any other program must subscribe again",
+	}}
 }
 
 // keeperConditions are warnings, because a program that waits gives no wrong answers.

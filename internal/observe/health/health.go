@@ -84,19 +84,20 @@ type Facts struct {
 	Unlisted   int                         // with NoCatalog, if no holder was ever known: the nodes whose lists of replicas have not arrived
 	Duplicates map[id.Group]id.Incarnation // groups led here, with the catalog's other incarnation
 
-	Groups       []*api.GroupStatus
-	Leaderless   map[id.Structure]string       // why, for the groups that have lost their quorum
-	Stores       map[id.Structure]id.Structure // by shard
-	Conflicts    []api.Conflict
-	Quarantined  []api.Quarantine
-	Aside        []raftgroup.Aside
-	Superseded   []id.Group            // except those that are known to hold no lost changes
-	Joining      map[id.Structure]bool // a replica that is quarantined or aside is being replaced
-	Obstacles    api.SubscriptionObstacles
-	FrozenReads  map[id.Structure]error // why the subscriptions ended that are still read
-	StuckKeepers map[id.Structure]error // why they cannot reopen
-	Backlogs     map[id.Structure]error // of the event logs whose consumer is far behind
-	Holders      map[id.Structure]int   // live ones, for Obstacles.NoReplica
+	Groups          []*api.GroupStatus
+	Leaderless      map[id.Structure]string       // why, for the groups that have lost their quorum
+	Stores          map[id.Structure]id.Structure // by shard
+	Conflicts       []api.Conflict
+	Quarantined     []api.Quarantine
+	Aside           []raftgroup.Aside
+	Superseded      []id.Group            // except those that are known to hold no lost changes
+	Joining         map[id.Structure]bool // a replica that is quarantined or aside is being replaced
+	Obstacles       api.SubscriptionObstacles
+	FailedDatabases map[id.Structure]error // of durable state machines
+	FrozenReads     map[id.Structure]error // why the subscriptions ended that are still read
+	StuckKeepers    map[id.Structure]error // why they cannot reopen
+	Backlogs        map[id.Structure]error // of the event logs whose consumer is far behind
+	Holders         map[id.Structure]int   // live ones, for Obstacles.NoReplica
 }
 
 // Conditions applies every rule. A rule neither blocks nor logs, and leaves Condition.Since zero. Kind,
@@ -130,6 +131,7 @@ func (f *Facts) Conditions() []Condition {
 		f.replicaConditions(),
 		f.quarantineConditions(),
 		f.subscriptionConditions(),
+		f.databaseConditions(),
 		f.frozenConditions(),
 		f.keeperConditions(),
 		f.backlogConditions(),

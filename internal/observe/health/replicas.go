@@ -88,7 +88,7 @@ func (f *Facts) subscriptionConditions() (found []Condition) {
 	for s, last := range o.NoReplica {
 		o.NoReplica[s] = withLast(fmt.Errorf("%w: a subscription waits for one, and %s one", fault.ErrNoReplica, english.Plural(f.Holders[s], "live node holds", "live nodes hold")), last)
 	}
-	noReplicaRemedy := "wait if a snapshot is being fetched; otherwise start or reconnect the structure's voters, and if their disks are lost, see copycat recover -h and copycat forget -h"
+	noReplicaRemedy := "start or reconnect the structure's voters, and if their disks are lost, see copycat recover -h and copycat forget -h"
 	if f.isPrimaryDown() {
 		noReplicaRemedy = condition.PromoteRemedy
 	}
@@ -96,6 +96,8 @@ func (f *Facts) subscriptionConditions() (found []Condition) {
 	for i, c := range found {
 		if errors.Is(c.Cause, raftgroup.ErrNewerFormat) {
 			found[i].Remedy = upgradeAgainRemedy
+		} else if o.Downloading[c.Structure] {
+			found[i].Severity, found[i].Remedy = condition.Warning, "wait: the snapshot is being fetched"
 		}
 	}
 	add(o.NoSession, condition.NoSession, condition.Critical, "close other subscriptions to the structure")

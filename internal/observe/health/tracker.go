@@ -25,6 +25,7 @@ var gracePeriods = map[condition.Kind]time.Duration{
 	condition.LinkDegraded:       5 * time.Second,
 	condition.NoCatalog:          10 * time.Second,
 	condition.NoReplica:          3 * time.Second,
+	condition.DatabaseFailed:     5 * time.Second,
 	condition.SnapshotNotFetched: 10 * time.Second,
 	condition.LogNotCompacted:    10 * time.Second,
 	condition.GrowthBlocked:      30 * time.Second,

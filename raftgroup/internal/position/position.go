@@ -10,7 +10,8 @@ import (
 )
 
 // ErrForeignPosition means that a Position is not part of a structure's history.
-var ErrForeignPosition = errors.New("position belongs to another history")
+var ErrForeignPosition = errors.New("position belongs to another history " +
+	"(if a Durable has stored it, save what you need, erase the database and subscribe again; if a read has passed it, read without it)")
 
 // Parts is the content of a Position.
 type Parts struct {

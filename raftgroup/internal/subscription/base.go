@@ -1,6 +1,8 @@
 package subscription
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"time"
@@ -44,9 +46,11 @@ func (dl *delivery) provideBase() bool {
 		if !ok {
 			return false
 		}
-		if err == nil && len(data) > maxBase {
-			err = fmt.Errorf("%w: %d bytes, at most %d", api.ErrBaseTooLarge, len(data), maxBase)
+		tooLarge := checkBaseSize(data, err)
+		if dl.noteOversized(tooLarge, true); dl.machine != nil && dl.machine.broken != nil {
+			return true // awaitBegin sees the end
 		}
+		err = cmp.Or(tooLarge, err)
 		if g := dl.source(); err == nil && g != nil && dl.supervisor.offerBase(g, data) {
 			return true
 		}
@@ -58,6 +62,17 @@ func (dl *delivery) provideBase() bool {
 			return isClosed(dl.begin) || !dl.needsNoBase()
 		}
 	}
+}
+
+// checkBaseSize returns ErrBaseTooLarge, wrapped, if that is what a provider's results come to, and otherwise nil.
+func checkBaseSize(data []byte, err error) error {
+	switch {
+	case errors.Is(err, api.ErrBaseTooLarge):
+		return err
+	case len(data) > maxBase:
+		return fmt.Errorf("%w: %d bytes, at most %d", api.ErrBaseTooLarge, len(data), maxBase)
+	}
+	return nil
 }
 
 // askProvider calls the provider while nothing has been delivered, and notes

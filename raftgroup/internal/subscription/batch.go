@@ -86,8 +86,7 @@ func (m *machine) applyBatch() {
 
 // onConfirmed answers the proposals and reads that need only the first changes of the batch.
 func (m *machine) onConfirmed(changes int) {
-	m.startWatch()
-	m.obstacles.consumerResumed()
+	m.noteProgress()
 	if entries, _ := slices.BinarySearch(m.batch.ends, changes+1); entries > 0 {
 		m.progress.advance(m.batch.indexes[entries-1], nil, nil)
 	}

@@ -1,8 +1,6 @@
 package subscription
 
 import (
-	"fmt"
-
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/position"
 )
@@ -42,16 +40,14 @@ func (m *machine) applyCommits() {
 		results, err = m.batcher.ApplyCommits(b.commits)
 		return err
 	})
-	if err != nil && m.broken == nil {
-		m.fail(fmt.Errorf("structure %s: %w", m.cfg.Structure, err), nil)
-	}
+	m.failStorage(err)
 	m.publishDeadline(b.at)
 	if m.broken != nil {
 		return
 	}
 	start = 0
 	for i, end := range b.ends {
-		m.progress.advance(b.indexes[i], &b.deliveries[i], results[min(start, len(results)):min(end, len(results))])
+		m.advance(b.indexes[i], &b.deliveries[i], results[min(start, len(results)):min(end, len(results))])
 		start = end
 	}
 }

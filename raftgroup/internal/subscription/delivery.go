@@ -132,7 +132,7 @@ func (d *deliverer) advance() step {
 	case grouplog.DeliverPayloads:
 		d.ready, d.readyFrom = e.Payloads, e
 	case grouplog.DeliverBase:
-		return d.beginRendezvous(&rendezvous{bytes: e.Base, state: d.cursor.State})
+		return d.beginBaseLoad(&rendezvous{bytes: e.Base, state: d.cursor.State})
 	case grouplog.DeliverMake:
 		return d.beginMake(&rendezvous{})
 	}
@@ -321,14 +321,13 @@ func (dl *delivery) drive(d *deliverer) (parked bool) {
 			ok = dl.awaitNews()
 		case stepPause:
 			ok = dl.pause(baseRetry)
-		case stepAsk:
-			_, err, going := dl.askProvider()
-			if err != nil {
+		case stepAsk, stepSample:
+			data, err, going := dl.askProvider()
+			if err != nil && st == stepAsk {
 				dl.report(fmt.Errorf("structure %s: %w", dl.cfg.Structure, err))
 			}
+			dl.noteOversized(checkBaseSize(data, err), false)
 			ok = going
-		case stepSample:
-			_, _, ok = dl.askProvider()
 		case stepEnd:
 			return false
 		}

@@ -33,4 +33,9 @@
 // leader. The producer stops at that entry to capture its state (rendezvous.go). An [Invitation] gives a
 // position in the same way, but leaves no request pending. A result that may be less than the whole state is refused
 // (evidence.go, incomplete.go).
+//
+// # Durable state machines
+//
+// A Durable resumes from its stored position (resume.go), and may take its changes in batches (batch_commits.go).
+// Its failures outlast the subscription (database.go). No load erases data that only the subscriber has (existing.go).
 package subscription

@@ -36,15 +36,10 @@ func (dl *delivery) endOnKeyError(err error) bool {
 	if _, ok := errors.AsType[*api.KeyError](err); !ok {
 		return false
 	}
-	dl.obstacles.failedMake.Store(NeverMakes)
-	if m := dl.machine; m != nil {
-		m.broken = err
-		m.progress.end(err)
-	}
 	if g := dl.source(); g != nil && errors.Is(err, api.ErrTampered) {
 		g.NoteError(err)
 	}
-	dl.supervisor.Dismiss(err, 0)
+	dl.endAtOnce(err)
 	return true
 }
 

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
@@ -31,6 +30,9 @@ type machine struct {
 	broken error       // its too: the state is not known, and nothing is applied any more
 	torn   bool        // its too: Restore was called, and no load has succeeded since
 
+	unverified bool // its too: the state may be data that the structure never had: see protectExisting
+	recovering bool // its too: the host may remember a failure of the database
+
 	writing atomic.Bool    // a snapshot that was captured
 	writer  sync.WaitGroup // does that
 
@@ -45,7 +47,20 @@ type machine struct {
 
 // provide is the provider of a subscription with a state machine: it is asked
 // only before anything is delivered.
-func (m *machine) provide() (_ []byte, err error) {
+func (m *machine) provide() ([]byte, error) {
+	base := &baseBuffer{}
+	err := m.captureTo(base)
+	if base.err != nil && !errors.Is(err, base.err) {
+		err = errors.Join(err, fmt.Errorf("%w: Capture: %w", api.ErrStateMachine, base.err))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return base.taken.Bytes(), nil
+}
+
+// captureTo writes the state that the machine has before any delivery.
+func (m *machine) captureTo(w io.Writer) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: Capture: panic: %v\n%s", api.ErrStateMachine, p, debug.Stack())
@@ -55,14 +70,13 @@ func (m *machine) provide() (_ []byte, err error) {
 	if err == nil && write == nil {
 		err = errNoWriter
 	}
-	base := &baseBuffer{}
 	if err == nil {
-		err = write(base)
+		err = write(w)
 	}
-	if err = errors.Join(err, base.err); err != nil {
-		return nil, fmt.Errorf("%w: Capture: %w", api.ErrStateMachine, err)
+	if err != nil {
+		return fmt.Errorf("%w: Capture: %w", api.ErrStateMachine, err)
 	}
-	return base.taken.Bytes(), nil
+	return nil
 }
 
 // baseBuffer takes no more than a base may have, and keeps that in mind, since who
@@ -127,7 +141,7 @@ func (m *machine) apply(d *deliverer) {
 	m.noteDecoded()
 	m.publishDeadline(d.cursor.State)
 	if m.broken == nil {
-		m.progress.advance(d.index(), &d.readyFrom, results)
+		m.advance(d.index(), &d.readyFrom, results)
 	}
 }
 
@@ -139,12 +153,14 @@ func (m *machine) caughtUp(d *deliverer) {
 		m.publishDeadline(d.cursor.State)
 		m.publishSize(d)
 	}
-	if d.rendezvous == nil && m.broken == nil && !m.resume.covers(d.index()+1, position.CallTimer) {
+	awaitsBase := m.unverified && (d.cursor.State == nil || !d.cursor.State.BaseSet)
+	hasState := d.rendezvous == nil && m.broken == nil && !awaitsBase
+	if hasState && !m.resume.covers(d.index()+1, position.CallTimer) {
 		index := d.index()
 		if index > 0 && d.cursor.State.Deleted {
 			index-- // a read whose index covers the deletion must fail, when delivery ends
 		}
-		m.progress.advance(index, nil, nil)
+		m.advance(index, nil, nil)
 	}
 }
 
@@ -163,11 +179,12 @@ func (m *machine) call(what string, f func() error) (err error) {
 		if returned {
 			return
 		}
-		why := "it ended its goroutine (runtime.Goexit)"
+		why := errors.New("it ended its goroutine (runtime.Goexit)")
 		if p := recover(); p != nil {
-			why = fmt.Sprintf("panic: %v", p)
+			why = m.explainPanic(p)
 		}
-		err = fmt.Errorf("structure %s: %w: %s: %s", m.cfg.Structure, api.ErrStateMachine, what, why)
+		err = fmt.Errorf("structure %s: %w: %s: %w", m.cfg.Structure, api.ErrStateMachine, what, why)
+		m.noteDatabaseFailure(err)
 		m.fail(err, debug.Stack())
 	}()
 	if m.calls != nil {
@@ -191,6 +208,12 @@ func (m *machine) startWatch() {
 		return
 	}
 	m.watch.Reset(m.cfg.SlowConsumerAfter)
+}
+
+// noteProgress restarts the watch within a call that is not stalled.
+func (m *machine) noteProgress() {
+	m.startWatch()
+	m.obstacles.consumerResumed()
 }
 
 func (m *machine) reportSlow() {
@@ -382,9 +405,9 @@ func (m *machine) load(r *rendezvous, delivered uint64) error {
 	if err != nil {
 		return failLoad(g, at, err)
 	}
-	from := &watchedReader{from: plain, size: size, commits: at.State.Commits}
+	from := &watchedReader{from: plain, size: size}
 	m.reach(at.State)
-	err = m.replaceState(from)
+	err = m.replaceState(snapshotReader{from, at.State.Commits}, from)
 	if err == nil && from.err == nil {
 		_, _ = io.Copy(io.Discard, from) // its end is where the whole file has been checked
 	}
@@ -400,17 +423,33 @@ func (m *machine) load(r *rendezvous, delivered uint64) error {
 // loadBase restores the base. at is the state after the base's entry.
 func (m *machine) loadBase(base []byte, at *grouplog.State) error {
 	m.reach(at)
-	if err := m.replaceState(bytes.NewReader(base)); err != nil {
+	from := &watchedReader{from: bytes.NewReader(base), size: int64(len(base))}
+	if err := m.replaceState(from, from); err != nil {
 		return err
 	}
 	m.beginHistory(at)
+	if len(base) > 0 { // without a position, this data could be taken for the subscriber's own
+		m.savePosition(at)
+	}
 	return nil
 }
 
-// replaceState calls Restore.
-func (m *machine) replaceState(from io.Reader) error {
+// replaceState calls Restore with from, which reads through watched.
+func (m *machine) replaceState(from io.Reader, watched *watchedReader) error {
+	if m.protectExisting(watched.size); m.broken != nil {
+		return m.broken
+	}
 	m.torn, m.resume.skipping = true, false
-	if err := m.call("Restore", func() error { return m.cfg.Machine.Restore(from) }); err != nil {
+	m.progress.partial.Store(m.durable != nil)
+	watched.restoring.Store(m)
+	err := m.call("Restore", func() error {
+		defer watched.restoring.Store(nil)
+		return m.cfg.Machine.Restore(from)
+	})
+	if err != nil {
+		if m.broken == nil {
+			m.noteDatabaseFailure(fmt.Errorf("structure %s: %w", m.cfg.Structure, err))
+		}
 		m.obstacles.failedRestores.Add(1)
 		m.obstacles.failedLoad.Store(&err)
 		return err
@@ -419,32 +458,4 @@ func (m *machine) replaceState(from io.Reader) error {
 	m.obstacles.failedLoad.Store(nil)
 	m.noteDropped(true)
 	return nil
-}
-
-// watchedReader keeps the error of what it reads from, which the user's code may
-// wrap, or hide.
-type watchedReader struct {
-	from    io.Reader
-	size    int64
-	commits uint64
-	err     error
-}
-
-var _, _ ability.SizedReader = (*watchedReader)(nil), (*bytes.Reader)(nil)
-
-var _ ability.SnapshotReader = (*watchedReader)(nil)
-
-// Commits implements ability.SnapshotReader.
-func (r *watchedReader) Commits() uint64 { return r.commits }
-
-// Size implements ability.SizedReader.
-func (r *watchedReader) Size() int64 { return r.size }
-
-// Read implements io.Reader.
-func (r *watchedReader) Read(p []byte) (int, error) {
-	n, err := r.from.Read(p)
-	if err != nil && err != io.EOF { //nolint:errorlint // io.Reader's contract
-		r.err = err
-	}
-	return n, err
 }

@@ -18,6 +18,7 @@ type progress struct {
 
 	applyWaiters
 	abandoned atomic.Uint32 // counts the proposals whose callers have not learned the outcome
+	partial   atomic.Bool   // a Durable's database may lack a part of the state, so even a local read must wait
 	deadline  deadlines
 	reached   highWater
 	stopped   stopSignal

@@ -106,7 +106,7 @@ func (q *Reads) renewFreshness(ctx context.Context, r *renewer) {
 // ReadAtLeast implements raftgroup.Subscription.ReadAtLeast, which has the contract.
 func (q *Reads) ReadAtLeast(ctx context.Context, p api.Position) error {
 	if p.IsZero() {
-		return nil
+		return q.awaitWhole(ctx)
 	}
 	err := q.progress.awaitIndex(ctx, 1) // only then is the incarnation known
 	if err == nil {
@@ -117,6 +117,17 @@ func (q *Reads) ReadAtLeast(ctx context.Context, p api.Position) error {
 	}
 	if err != nil {
 		return fmt.Errorf("structure %s: read at least %s: %w", q.cfg.Structure, p, err)
+	}
+	return nil
+}
+
+// awaitWhole waits while a Durable's database may lack a part of the state.
+func (q *Reads) awaitWhole(ctx context.Context) error {
+	if !q.progress.partial.Load() {
+		return nil
+	}
+	if err := q.progress.awaitIndex(ctx, 1); err != nil {
+		return fmt.Errorf("structure %s: the database is not restored: %w", q.cfg.Structure, err)
 	}
 	return nil
 }

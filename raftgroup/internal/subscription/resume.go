@@ -48,7 +48,13 @@ func StoredPosition(cluster id.Cluster, cfg api.SubscriptionConfig) (api.Positio
 
 // ResumeAt takes the result of StoredPosition, before the subscription is attached or served.
 func (s *Subscription) ResumeAt(p api.Position) {
+	if s.machine == nil || s.machine.durable == nil {
+		return
+	}
+	s.machine.recovering = true
 	if p.IsZero() {
+		s.machine.unverified = true
+		s.machine.progress.partial.Store(true) // a crash may have interrupted Restore
 		return
 	}
 	s.machine.resume = resumption{stored: position.PartsOf(p), skipping: true}
@@ -116,7 +122,5 @@ func (m *machine) savePosition(at *grouplog.State) {
 		return
 	}
 	err := m.call("SavePosition", func() error { return m.durable.SavePosition(at.Position(m.cluster, position.CallLast)) })
-	if err != nil && m.broken == nil {
-		m.fail(fmt.Errorf("structure %s: %w", m.cfg.Structure, err), nil)
-	}
+	m.failStorage(err)
 }

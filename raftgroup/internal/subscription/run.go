@@ -28,6 +28,8 @@ type delivery struct {
 	providerAsked  atomic.Bool   // its provider was asked at the start
 	holdsState     atomic.Bool   // and had something
 
+	oversized error // owned by its goroutine: why a channel subscriber's initial state must not be replaced; may be nil
+
 	invitation atomic.Pointer[Invitation] // the last one
 
 	busy     atomic.Bool               // it has delivered changes since the replica last quiesced
@@ -57,6 +59,16 @@ func (dl *delivery) notify() {
 func (dl *delivery) endAt(index uint64) {
 	dl.drainAt.Store(index + 1)
 	dl.notify()
+}
+
+// endAtOnce ends the subscription without another delivery. It runs where user code is called.
+func (dl *delivery) endAtOnce(err error) {
+	dl.obstacles.failedMake.Store(NeverMakes)
+	if m := dl.machine; m != nil {
+		m.broken = err
+		m.progress.end(err)
+	}
+	dl.supervisor.Dismiss(err, 0)
 }
 
 // deliver is the delivery goroutine. It ends the subscription unless it parks.

@@ -70,6 +70,8 @@ type Owner interface {
 	Remove()
 	// NoteBroken records that its state machine has failed.
 	NoteBroken(err error)
+	// NoteDatabase records that a Durable has failed, or with nil that one has caught up.
+	NoteDatabase(err error)
 	// NoteSlowConsumer counts an ErrSlowConsumer warning.
 	NoteSlowConsumer()
 	// ExplainLeaderless adds to err which voters are missing, if the status shows no leader.
