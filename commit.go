@@ -107,10 +107,18 @@ type TimerHandler interface {
 
 // Durable is a StateMachine that keeps its state in storage of its own, and resumes from there without
 // Restore and without an initial Capture. Each call of ApplyCommit, OnTimer, OnSession and OnEpoch must store
-// Commit.Position atomically with its effect, or panic. Each effect then happens once, across crashes.
+// Commit.Position atomically with its effect, or panic. Each effect then happens once, across crashes. Implement
+// [BatchApplier] too, or each log entry costs a transaction. After a failure, [KeepOpen] subscribes again.
+// A failure that lasts raises ConditionDatabaseFailed.
 //
-// Restore is still needed, for a copy that is new or older than its node's newest snapshot. It must erase
-// the stored position before it changes any data, or atomically with that.
+// Restore is still needed, for a copy that is new or older than its node's newest snapshot. It should fill a new
+// database without a position, and swap that in. Otherwise it must erase the stored position before it changes any
+// data, and lock readers out. Subscription.Read waits at every level until a database without a position has the
+// structure's state, and from the start of a Restore until one has succeeded.
+//
+// Before the first Restore of a database without a position, CopyCat calls Capture. If that writes over 64 KiB more
+// than Restore would read, the subscription ends with ErrExistingData, and the database is unchanged. Import it with
+// [CreateFromSnapshot]. To protect data of any size, return ErrExistingData from AppliedPosition, as the example does.
 //
 // After it has resumed, a snapshot of up to 4 KiB is refused until a later one differs, because it could be the
 // constant of a program that ignores the changes. Implement [StateSizer] to have it accepted at once.
@@ -123,7 +131,8 @@ type Durable interface {
 	AppliedPosition() (Position, error)
 
 	// SavePosition stores a position without a change of the data. It is called like Apply: after a snapshot
-	// was restored, and at each position where the structure takes one. An error ends the subscription.
+	// or a base with data was restored, and at each position where the structure takes a snapshot.
+	// An error ends the subscription.
 	SavePosition(p Position) error
 }
 

@@ -74,16 +74,16 @@ var (
 	ErrNoProvider = engine.ErrNoProvider
 	// ErrSlowConsumer: the commit channel is full and has not been read for 10 s, or
 	// the SnapshotConsumer has not been called for so long after a nil was sent, or a
-	// StateMachine has not returned, or Channels.Applied is overdue. It is said once each time.
-	// It also reports a nil that was confirmed without a call of Channels.Snapshot.
+	// StateMachine has neither returned nor read from its snapshot, or Channels.Applied is overdue.
+	// It is said once each time. It also reports a nil that was confirmed without a call of Channels.Snapshot.
 	ErrSlowConsumer = engine.ErrSlowConsumer
 	// ErrSurplusApplied: Channels.Applied was called with no receive left to confirm. The call was ignored.
 	ErrSurplusApplied = channels.ErrSurplusApplied
 	// ErrNoSnapshotDue: the SnapshotConsumer or Channels.Snapshot was called before a nil was received,
 	// or twice for one.
 	ErrNoSnapshotDue = engine.ErrNoSnapshotDue
-	// ErrStateMachine: a StateMachine panicked, which ended its subscription, or could
-	// not capture or restore its state, which is tried again.
+	// ErrStateMachine: a StateMachine panicked or could not store a change, which ended its subscription,
+	// or could not capture or restore its state, which is tried again.
 	ErrStateMachine = engine.ErrStateMachine
 	// ErrNoResult: a change that Propose waited for is committed, and the StateMachine here
 	// has nothing to say of it: it got the change as a part of a snapshot, or not at all.
@@ -202,7 +202,8 @@ var (
 )
 
 // ErrForeignPosition means that a Position is of another cluster, structure or incarnation, or names an entry
-// that the log does not have, as after a restore from a backup.
+// that the log does not have, as after a restore from a backup. If a Durable has stored it, the database is
+// unchanged: save what you need, erase the database, and subscribe again.
 var ErrForeignPosition = raftgroup.ErrForeignPosition
 
 // ErrDiverged means that copies of a structure had different digests at the same log position.

@@ -55,8 +55,9 @@ type StateMachine interface {
 	// subscriber is asked.
 	//
 	// It is also called when a subscription begins, before anything else: see SnapshotProvider.
-	// What is written then, at once, may have 32 MiB. A later snapshot that is empty, or the same as
-	// that one, is refused until the state machine has written another. StateSizer lifts that rule.
+	// What is written then, at once, may have 32 MiB; a larger state that the structure lacks ends the
+	// subscription with ErrExistingData. A later snapshot that is empty, or the same as that one,
+	// is refused until the state machine has written another. StateSizer lifts that rule.
 	Capture() (write func(io.Writer) error, err error)
 
 	// Restore replaces the whole state by what a Capture has written, on this node or on

@@ -137,8 +137,8 @@ type ReadLevel struct {
 var (
 	// Linearizable reads see everything that was committed before the call. They cost a ReadBarrier.
 	Linearizable = ReadLevel{}
-	// LocalRead reads see the copy as it is, however old. They never wait or fail, not even after
-	// the subscription has ended: see KeepOpen and ConditionFrozenReads.
+	// LocalRead reads see the copy as it is, however old, even after the subscription has ended: see KeepOpen and
+	// ConditionFrozenReads. They wait or fail only on a Durable whose database may not be whole.
 	LocalRead = AtLeast(Position{})
 )
 
