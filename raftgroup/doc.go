@@ -35,6 +35,7 @@
 //   - Backup and restore: host_export.go, host_import.go, host_readlog.go. Copies outside a group: mirror.go.
 //   - A snapshot on request: host_takesnapshot.go.
 //   - Pending changes before a stop: host_proposals.go.
+//   - Keeping quorums through a stop: host_exit.go, host_rollcall.go.
 //   - Other hosts: host_rpc.go, host_peers.go, host_pings.go, host_handover.go, host_admin.go, host_time.go,
 //     host_spares.go.
 //   - Status and health: host_status.go, host_explain.go, host_health.go, host_healthserver.go,

@@ -11,5 +11,6 @@
 // voters), spread.go (which node is best, learners), fate.go (what is said of a member
 // that is missing), move.go (moves for balancing), sites.go (the loss of a data center),
 // leader.go (which voter should lead), standby.go (the copies in a standby site), list.go (the
-// data centers that the options list for the voters), newdisk.go (the copies on a replaced disk).
+// data centers that the options list for the voters), newdisk.go (the copies on a replaced disk),
+// rescue.go (the votes of nodes that shut down).
 package planner
