@@ -29,5 +29,7 @@
 // by the same code without entering the library's dependencies. peers/check.sh tests those modules.
 // The driver of hashiraft is there too, because it needs hashicorp/raft.
 //
+// The program bolt runs copycatbolt, and package boltload has the write that it shares with its peer.
+//
 // Two programs stand alone: bare measures synced copies without consensus, and httpkv the example store over HTTP.
 package main

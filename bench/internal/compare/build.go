@@ -96,6 +96,8 @@ func build(ctx context.Context, root, into, system string, target Platform) (pro
 		err = buildRelease(ctx, root, system, program, target)
 	case copycat:
 		err = target.goBuild(ctx, filepath.Join(root, "bench"), program)
+	case copycatbolt:
+		err = target.goBuild(ctx, filepath.Join(root, "bench", "bolt"), program)
 	default:
 		err = target.goBuild(ctx, filepath.Join(root, "bench", "peers", system), program)
 	}

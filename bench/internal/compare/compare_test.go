@@ -295,7 +295,7 @@ func TestScenariosAreWhole(t *testing.T) {
 	for _, s := range scenarios(&options{}) {
 		for _, p := range s.cases {
 			name := s.name + ", " + p.name
-			isOurs := p.entrants[0].system == copycat || p.entrants[0].system == hashiraft
+			isOurs := slices.Contains([]string{copycat, hashiraft, copycatbolt}, p.entrants[0].system)
 			if names[name] || s.about == "" || s.seconds == 0 || !isOurs {
 				t.Errorf("%s is twice, incomplete, or not about copycat", name)
 			}

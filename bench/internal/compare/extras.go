@@ -34,6 +34,10 @@ func extras(o *options) []scenario {
 			}},
 		},
 		{
+			name: "bolt", seconds: 3, warmup: 1.5, cases: []preset{intoBolt("appended keys"), intoBolt("100,000 random keys", "-keys", "100000")},
+			about: "Each change puts 128 B into bbolt on three nodes, one process each. A call returns when its transaction is synced at the leader. hashicorp/raft has a BatchingFSM with one transaction for each batch, and takes no snapshot. copycatbolt takes snapshots and compares digests, as by default.",
+		},
+		{
 			name: "rate", seconds: 6, warmup: 2,
 			about: "A fixed rate, spread evenly over the structures, on three nodes in one process. Latency counts from when a change was due.",
 			cases: []preset{{
@@ -56,6 +60,13 @@ func extras(o *options) []scenario {
 		all[i].extra = true
 	}
 	return all
+}
+
+func intoBolt(name string, keys ...string) preset {
+	return preset{
+		name: "256 callers, " + name, command: "cluster", flags: outstanding(256, "-blocking"),
+		entrants: []entrant{{copycatbolt, copycatbolt, keys}, {hashicorp, hashicorp, append([]string{"-bolt"}, keys...)}},
+	}
 }
 
 func fleets(pods string) preset {

@@ -10,15 +10,16 @@ import (
 
 // The systems are named after their directories in bench/peers, and the last release after its commit.
 const (
-	copycat    = "copycat"
-	hashiraft  = "hashiraft" // CopyCat under its adapter for hashicorp/raft
-	hashicorp  = "hashicorp"
-	etcd       = "etcd"
-	nats       = "nats"
-	dragonboat = "dragonboat"
+	copycat     = "copycat"
+	hashiraft   = "hashiraft"   // CopyCat under its adapter for hashicorp/raft
+	copycatbolt = "copycatbolt" // CopyCat under its adapter for bbolt, in bench/bolt
+	hashicorp   = "hashicorp"
+	etcd        = "etcd"
+	nats        = "nats"
+	dragonboat  = "dragonboat"
 )
 
-var systems = []string{copycat, hashiraft, hashicorp, etcd, nats, dragonboat, lastRelease}
+var systems = []string{copycat, hashiraft, copycatbolt, hashicorp, etcd, nats, dragonboat, lastRelease}
 
 // scenario is a named set of cases.
 type scenario struct {

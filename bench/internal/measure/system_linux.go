@@ -38,6 +38,13 @@ func readSystem(u *Usage) {
 	}
 }
 
+// AnonymousMemory is Usage.Anonymous alone, which is cheap enough to sample.
+func AnonymousMemory() uint64 {
+	data, _ := os.ReadFile("/proc/self/status") // without it, the result is 0
+	kb, _ := field(data, "RssAnon:")
+	return kb << 10
+}
+
 // Allocated is the room that a file takes on its disk: less than its size where it has holes.
 func Allocated(info fs.FileInfo) int64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {

@@ -12,6 +12,9 @@ func readSystem(*Usage) {}
 // PeakMemory is the largest resident set of this process since ResetPeak.
 func PeakMemory() uint64 { return 0 }
 
+// AnonymousMemory is known only on Linux.
+func AnonymousMemory() uint64 { return 0 }
+
 // ResetPeak begins a new peak of memory.
 func ResetPeak() {}
 

@@ -77,7 +77,7 @@ func TestWANCommandLine(t *testing.T) {
 		{[]string{"-runs", "0", "-json", "/nonexistent", "-doc", "../../results/tables.md"}, 1, "nonexistent"},
 		{[]string{"-payload", "1024"}, 2, "payload: need -rtt"},
 		{[]string{"-case", "matrix", "-rtt", "1ms,2ms,3ms"}, 2, "case"},
-		{[]string{"-system", "zookeeper", "-rtt", "1ms,2ms,3ms"}, 1, "none of copycat, hashiraft, hashicorp"},
+		{[]string{"-system", "zookeeper", "-rtt", "1ms,2ms,3ms"}, 1, "none of copycat, hashiraft, copycatbolt, hashicorp"},
 		{[]string{"-system", "etcd", "-doc", "x"}, 2, "doc"},
 		{[]string{"-system", "etcd", "-rtt", "1ms,2ms,3ms", "-nodes", "2"}, 2, "nodes"},
 		{[]string{"-quick", "-case", "matrix"}, 2, "-quick has its own"},

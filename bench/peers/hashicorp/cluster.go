@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/metadb"
+	bolt "go.etcd.io/bbolt"
 
 	"github.com/copycat-replication/copycat/bench/internal/load"
 	"github.com/copycat-replication/copycat/bench/internal/ports"
@@ -52,6 +53,7 @@ type member struct {
 	meta      *metadb.BoltMetaDB // of the log, which does not close it
 	transport *raft.NetworkTransport
 	consumer  *load.Consumer
+	db        *bolt.DB // nil without -bolt
 
 	futures chan proposed // both made by the one lane that proposes here
 	forward *forwarder
@@ -213,6 +215,12 @@ func (s *settings) startMember(dir string, node int, at ports.Endpoint, servers 
 	if s.counter {
 		fsm = &counter.FSM{}
 	}
+	if s.bolt {
+		if m.db, err = openBolt(filepath.Join(dir, "values.db")); err != nil {
+			return m, fmt.Errorf("bbolt: %w", err)
+		}
+		fsm = &boltMachine{machine: machine{consumer: consumer, callers: &m.callers}, db: m.db, keys: &s.keys}
+	}
 	if m.raft, err = raft.NewRaft(config, fsm, logs, m.log, kept, m.transport); err != nil {
 		return m, fmt.Errorf("raft: %w", err)
 	}
@@ -314,6 +322,9 @@ func (m *member) end() {
 	}
 	if m.log != nil {
 		errs = append(errs, m.log.Close(), m.meta.Close())
+	}
+	if m.db != nil {
+		errs = append(errs, m.db.Close())
 	}
 	m.err = errors.Join(errs...)
 }

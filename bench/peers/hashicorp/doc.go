@@ -34,5 +34,7 @@
 // TCP connection from the proposer to the leader's node with frames of length
 // and payload, as many in a packet as there are, and one byte back for each.
 //
+// With the flag -bolt, the state machine stores each batch in one transaction of bbolt, for the scenario bolt.
+//
 // With the flag -counter, the nodes run the program of package counter for "bench takeover".
 package main

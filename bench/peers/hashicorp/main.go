@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
 
+	"github.com/copycat-replication/copycat/bench/internal/boltload"
 	"github.com/copycat-replication/copycat/bench/internal/cli"
 	"github.com/copycat-replication/copycat/bench/internal/load"
 )
@@ -30,6 +31,8 @@ func command() *cli.Command {
 			f.Uint64Var(&s.snapshot, "snapshot-entries", snapshotEntries, "SnapshotThreshold, in `entries`; CopyCat's default is the same")
 			f.DurationVar(&s.interval, "snapshot-interval", 0, "SnapshotInterval, a `duration`; 0: the library's 2m, or 5s with a lowered -snapshot-entries")
 			f.Uint64Var(&s.trailing, "trailing-logs", 0, "TrailingLogs, in `entries`; 0: the library's 10,240, or a tenth of -snapshot-entries if that is less")
+			f.BoolVar(&s.bolt, "bolt", false, "store each change in bbolt")
+			s.keys.Flag(f)
 			f.BoolVar(&s.counter, "counter", false, "run the FSM of bench takeover, which takes no load")
 		},
 		Settings: s.String,
@@ -45,7 +48,8 @@ type settings struct {
 	segment                int
 	snapshot, trailing     uint64
 	commit, interval       time.Duration
-	counter                bool
+	counter, bolt          bool
+	keys                   boltload.Keys
 }
 
 // commitTimeout is after how long without proposals followers are told of what
@@ -71,7 +75,11 @@ func (s *settings) String() string {
 	if s.commit > 0 {
 		commit = s.commit.String()
 	}
-	return fmt.Sprintf("raft-wal%s, LogCache %d, BatchApplyCh, MaxAppendEntries %d, MaxRPCsInFlight %d, SnapshotThreshold %d looked at every %v, TrailingLogs %d, CommitTimeout %s", segments, s.cache, s.batch, s.inFlight, s.snapshot, s.snapshotInterval(), s.trailingLogs(), commit)
+	database := ""
+	if s.bolt {
+		database = s.keys.String() + ", "
+	}
+	return database + fmt.Sprintf("raft-wal%s, LogCache %d, BatchApplyCh, MaxAppendEntries %d, MaxRPCsInFlight %d, SnapshotThreshold %d looked at every %v, TrailingLogs %d, CommitTimeout %s", segments, s.cache, s.batch, s.inFlight, s.snapshot, s.snapshotInterval(), s.trailingLogs(), commit)
 }
 
 // snapshotInterval is how often the threshold is looked at: as by default, but where it is set to see
