@@ -45,8 +45,9 @@ func decodeAndApply[C, R any](codec changeCodec[C], apply Apply[C, R]) applyFunc
 		case o.rejection == nil && hasMetaName(tx):
 			o = &outcome[R]{rejection: errMetaName}
 		}
-		detach(tx, o)
+		detach(tx, &o.result)
 		if o.rejection != nil {
+			detach(tx, &o.rejection)
 			o.rejection = fmt.Errorf("%w: %w", ErrRejected, o.rejection)
 		}
 		c.outcome, c.rejection = o, o.rejection

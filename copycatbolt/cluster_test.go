@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	bolt "go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
@@ -154,6 +156,48 @@ func TestBriefWriteFailureIsRetried(t *testing.T) {
 	})
 }
 
+func TestLastingWriteFailureIsReportedAndOutlived(t *testing.T) {
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		var full atomic.Bool
+		healthy, db := mustOpen(t, c.Node(0), tempPath(t)), openWith(t, c.Node(1), tempPath(t), limitedDisk(&full))
+		propose(t, db, "a", "1")
+		full.Store(true)
+		_, err := db.Propose(t.Context(), op{Key: "a", Value: "2", Pad: 100_000})
+		if !errors.Is(err, copycat.ErrNoResult) || errors.Is(err, ErrRejected) {
+			t.Fatalf("Propose has returned %v", err)
+		}
+		propose(t, healthy, "b", "3")
+		await(t, "the condition", func() bool { return hasCondition(c.Node(1), copycat.ConditionDatabaseFailed) })
+		wantError(t, db.View(within(t, 10*time.Second), copycat.Linearizable, func(*bolt.Tx) error { return nil }), bolterrors.ErrMaxSizeReached)
+		if got := contentOf(t, db, copycat.LocalRead); got != "items#1{a=1}" {
+			t.Errorf("a local read sees %q", got)
+		}
+
+		full.Store(false)
+		propose(t, db, "c", "4")
+		wantContent(t, "items#4{a=12 b=3 c=4}", healthy, db)
+		await(t, "the end of the condition", func() bool { return !hasCondition(c.Node(1), copycat.ConditionDatabaseFailed) })
+	})
+}
+
+func TestBacklogTakesOneTransaction(t *testing.T) {
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		writer, path := mustOpen(t, c.Node(0), tempPath(t)), tempPath(t)
+		db := mustOpen(t, c.Node(0), path)
+		propose(t, db, "a", "")
+		before := transactionOf(t, db)
+		check(t, db.Close(t.Context()))
+		for range 20 {
+			propose(t, writer, "a", "1")
+		}
+		db = mustOpen(t, c.Node(0), path)
+		wantContent(t, "items#21{a="+strings.Repeat("1", 20)+"}", db)
+		if transactions := transactionOf(t, db) - before; transactions != 1 {
+			t.Errorf("20 entries took %d transactions", transactions)
+		}
+	})
+}
+
 func TestFullDisksOfCopyCat(t *testing.T) {
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		dbs, _ := openOnAll(t, c, 3)
@@ -187,7 +231,7 @@ func TestOldVersionStopsBeforeAChangeThatItDoesNotKnow(t *testing.T) {
 		propose(t, newer, "a", "2")
 
 		err = older.View(within(t, 10*time.Second), copycat.Linearizable, func(*bolt.Tx) error { return nil })
-		if err == nil || !strings.Contains(err.Error(), `"Then"`) {
+		if !errors.Is(err, ErrUnknownChange) || !strings.Contains(err.Error(), `"Then"`) {
 			t.Errorf("the error does not name the field: %v", err)
 		}
 		if got := contentOf(t, older, copycat.LocalRead); got != "items#1{a=1}" {
@@ -196,6 +240,32 @@ func TestOldVersionStopsBeforeAChangeThatItDoesNotKnow(t *testing.T) {
 		check(t, older.Close(t.Context()))
 		wantContent(t, "items#2{a=12}", newer, mustOpen(t, c.Node(1), path))
 	})
+}
+
+func TestRestartInsideAnEntry(t *testing.T) {
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		path := tempPath(t)
+		writer := mustOpen(t, c.Node(0), tempPath(t))
+		older := openWith(t, c.Node(0), path, func(tx *bolt.Tx, o op, c copycat.Commit) (opResult, error) {
+			if o.Key == "new" {
+				return opResult{}, ErrUnknownChange
+			}
+			return applyOp(tx, o, c)
+		})
+		propose(t, writer, "first", "1")
+		for _, key := range append(slices.Repeat([]string{"old"}, 10), "new", "new") { // most share an entry
+			data, err := writer.codec.encode(op{Key: key, Value: "1"})
+			check(t, errors.Join(err, writer.replica.subscription.Load().Send(t.Context(), data)))
+		}
+		await(t, "a stop inside an entry", func() bool { return errors.Is(older.replica.store.read(isAtWholeEntry), errInsideEntry) })
+		check(t, older.Close(t.Context()))
+		wantContent(t, "items#13{first=1 new=11 old=1111111111}", writer, mustOpen(t, c.Node(0), path))
+	})
+}
+
+func isAtWholeEntry(tx *bolt.Tx) error {
+	_, err := metaOfWholeEntry(tx)
+	return err
 }
 
 func TestDivergedCopyIsFoundAndRepaired(t *testing.T) {

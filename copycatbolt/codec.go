@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,6 +16,7 @@ import (
 type changeCodec[C any] struct {
 	codec  copycat.Codec[C]
 	isJSON bool
+	isOwn  bool // of the program
 }
 
 // newChangeCodec takes the argument of WithCodec, or nil.
@@ -25,7 +27,7 @@ func newChangeCodec[C any](option any) (changeCodec[C], error) {
 	}
 	codec = cmp.Or(codec, copycat.DefaultCodec[C]())
 	_, isJSON := codec.(copycat.JSONCodec[C])
-	return changeCodec[C]{codec: codec, isJSON: isJSON}, nil
+	return changeCodec[C]{codec: codec, isJSON: isJSON, isOwn: fits}, nil
 }
 
 // encode refuses a change that the program cannot decode, which would stop all its copies.
@@ -44,32 +46,36 @@ func (c changeCodec[C]) encode(change C) ([]byte, error) {
 }
 
 func (c changeCodec[C]) decode(data []byte) (C, error) {
-	if !c.isJSON {
-		return c.codec.Decode(bytes.Clone(data)) // a codec may work in place, and the change may be decoded again
+	if c.isOwn {
+		data = bytes.Clone(data) // the codec may work in place, and the change may be decoded again
 	}
 	change, err := c.codec.Decode(data)
-	if err != nil || checkFields[C](data) == nil {
-		return change, err
+	if err == nil && c.isJSON && checkFields[C](data) != nil {
+		err = checkSetFields[C](data)
 	}
+	return change, err
+}
+
+// checkSetFields is checkFields for the members that are not zero.
+func checkSetFields[C any](data []byte) error {
 	var tree any
 	decoder := json.NewDecoder(bytes.NewReader(data))
 	decoder.UseNumber()
 	if err := decoder.Decode(&tree); err != nil {
-		return change, err
+		return err
 	}
 	dropZeroMembers(tree)
-	if data, err = json.Marshal(tree); err != nil {
-		return change, err
+	data, err := json.Marshal(tree)
+	if err != nil {
+		return err
 	}
-	return change, checkFields[C](data)
+	return checkFields[C](data)
 }
 
 // checkFields returns an error that names a JSON member which C lacks.
-func checkFields[C any](data []byte) error {
-	decoder := json.NewDecoder(bytes.NewReader(data))
-	decoder.DisallowUnknownFields()
-	return decoder.Decode(new(C))
-}
+func checkFields[C any](data []byte) error { return jsonv2.Unmarshal(data, new(C), strictJSON) }
+
+var strictJSON = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true))
 
 // dropZeroMembers removes the members that are zero or empty from decoded JSON, and reports whether the value itself is.
 // A newer version sends such a member for a field that it does not use yet.

@@ -42,8 +42,8 @@ type DB[C, R any] struct {
 // The DB subscribes again by itself after a failed disk write, a promotion, a recovery or an undo.
 // It writes its warnings to the node's logger.
 //
-// Open never erases data that the cluster has not had. Without WithImport, it fails with copycat.ErrExistingData if the file has
-// any bucket and is no copy, or is a copy that another program has written to. It fails with copycat.ErrForeignPosition
+// Open never erases data that the cluster has not had. It fails with copycat.ErrExistingData if the file has any bucket and is
+// no copy, unless WithImport applies, or if another program has written to a copy. It fails with copycat.ErrForeignPosition
 // for a copy of another structure or cluster. Other errors are ErrLocked, ErrCorrupt, ErrFormat, ErrUnknownChange, and
 // those of copycat.SubscribeWith.
 func Open[C, R any](ctx context.Context, cc copycat.CopyCat, name, path string, apply Apply[C, R], opts ...Option) (*DB[C, R], error) {

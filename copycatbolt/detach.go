@@ -33,7 +33,9 @@ func (d *detacher) visit(v reflect.Value) (changed bool) {
 	if !mayRefer(v.Type()) {
 		return false
 	}
-	v = reflect.NewAt(v.Type(), unsafe.Pointer(v.UnsafeAddr())).Elem() // so that unexported fields can be set
+	if isUnexported := !v.CanSet(); isUnexported {
+		v = reflect.NewAt(v.Type(), unsafe.Pointer(v.UnsafeAddr())).Elem()
+	}
 	switch v.Kind() {
 	case reflect.String:
 		if changed = d.isMapped(v); changed {

@@ -19,11 +19,18 @@ import (
 // replaced only when the cluster's state is known and whole.
 type machine struct {
 	*replica
+	singleApplier
 	resumeAt copycat.Position
 	refuse   func(error) // fails the opening, after an error that a repeated Restore would meet again
 
 	loaded  atomic.Bool   // the file is the state
 	loading chan struct{} // a mutex for the restores, which does not stop virtual time
+}
+
+// singleApplier completes the interfaces of a machine. It is nil, because CopyCat calls ApplyCommits instead.
+type singleApplier interface {
+	Apply(first uint64, changes [][]byte) []any
+	copycat.CommitApplier
 }
 
 var _ interface {
@@ -40,18 +47,6 @@ func newMachine(r *replica, resumeAt copycat.Position, refuse func(error)) *mach
 }
 
 func (m *machine) AppliedPosition() (copycat.Position, error) { return m.resumeAt, nil }
-
-func (m *machine) Apply(first uint64, changes [][]byte) []any {
-	return m.ApplyCommit(copycat.Commit{First: first}, changes)
-}
-
-func (m *machine) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
-	results, err := m.ApplyCommits([]copycat.CommitChanges{{Commit: c, Changes: changes}})
-	if err != nil {
-		failTransaction(err)
-	}
-	return results
-}
 
 func (m *machine) ApplyCommits(batch []copycat.CommitChanges) ([]any, error) {
 	changes := changesOf(batch)

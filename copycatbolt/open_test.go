@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"sync"
@@ -107,7 +108,7 @@ func TestCopiesOfSomethingElseAreRefused(t *testing.T) {
 		propose(t, db, "a", "1")
 		wantError(t, tryOpen(t, c.Node(0), path), ErrLocked)
 		check(t, db.Close(t.Context()))
-		_, err := Open(t.Context(), c.Node(0), "other", path, applyOp)
+		_, err := Open(t.Context(), c.Node(0), "other", path, applyOp, WithImport())
 		wantError(t, err, copycat.ErrForeignPosition)
 
 		edited := tempPath(t)
@@ -120,7 +121,9 @@ func TestCopiesOfSomethingElseAreRefused(t *testing.T) {
 	// All of CopyCat's data is lost, and only the file remains.
 	cc := copycattest.StartCluster(t, 1).Nodes[0]
 	wantRefused(t, cc, path, copycat.ErrForeignPosition)
+	wantRefused(t, cc, path, copycat.ErrForeignPosition, WithImport())
 	wantNoStructure(t, cc)
+	plainUpdate(t, path, nil, func(tx *bolt.Tx) error { return tx.DeleteBucket([]byte(MetaBucket)) }) // as the error says
 	db := mustOpen(t, cc, path, WithImport())
 	propose(t, db, "a", "2")
 	wantContent(t, "items#2{a=12}", db, mustOpen(t, cc, tempPath(t)))
@@ -194,6 +197,40 @@ func TestImportBesideAStructureWithoutAState(t *testing.T) {
 		}
 		if content := plainContent(t, path); content != "items#1{a=1}" {
 			t.Errorf("the file has %q", content)
+		}
+	})
+}
+
+// invertingCodec decodes in place.
+type invertingCodec struct{}
+
+func (invertingCodec) Encode(key string) ([]byte, error)  { return invert([]byte(key)), nil }
+func (invertingCodec) Decode(data []byte) (string, error) { return string(invert(data)), nil }
+
+func invert(data []byte) []byte {
+	for i := range data {
+		data[i] ^= 0xff
+	}
+	return data
+}
+
+func TestOptions(t *testing.T) {
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		apply := func(tx *bolt.Tx, key string, c copycat.Commit) (opResult, error) {
+			return applyOp(tx, op{Key: key, Value: fmt.Sprint(c.First)}, c)
+		}
+		db := openWith(t, c.Node(0), tempPath(t), apply, WithCodec(invertingCodec{}), WithPlacement(copycat.WithVoters(1)), WithoutDigest(), nil)
+		for _, key := range []string{"a", "b"} {
+			_, err := db.Propose(t.Context(), key)
+			check(t, err)
+		}
+		wantContent(t, "items#2{a=1 b=2}", db)
+		all, err := c.Node(0).DataStructures(t.Context())
+		if err != nil || all[0].Options.Voters != 1 || all[0].Name != testName {
+			t.Errorf("the cluster has %+v: %v", all, err)
+		}
+		if newMachine(db.replica, db.Position(), nil).StateDigest() != nil {
+			t.Error("the copy has a digest")
 		}
 	})
 }

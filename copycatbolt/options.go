@@ -23,7 +23,7 @@ func collect(opts []Option) (o options) {
 
 // WithImport makes an existing database, of any size, the content of a new structure. Every process may always pass it:
 //
-//   - A file that is already a copy of the structure is opened as usual.
+//   - It has no effect on a file that is already a copy, of any structure. To import that anew, delete its MetaBucket.
 //   - With a missing or empty file, Open creates no structure. It waits until another process has imported one, or ctx ends.
 //   - If the structure exists and was imported from the same data, the file becomes a copy of it. That completes an
 //     import that a crash has interrupted. If it began with other data, the error is copycat.ErrExistingData.

@@ -7,9 +7,6 @@ import (
 	"strings"
 )
 
-// failTransaction ends the subscription, as the contract of copycat.Durable asks. CopyCat recovers the panic.
-func failTransaction(err error) { panic(err) }
-
 // catchCorruption turns bbolt's panics, and faults in its memory map, into ErrCorrupt.
 func catchCorruption(do func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))

@@ -16,7 +16,11 @@ import (
 // importPoll is the pause between the looks for a structure that another process imports.
 const importPoll = 250 * time.Millisecond
 
-const remedies = "; pass copycatbolt.WithImport to make it the content of a new structure, or move the file away to fetch the cluster's data"
+// A copy is never imported, or a wrong name or list of peers would fork the database in a program that keeps WithImport.
+const copyRemedies = "; move the file away to fetch the cluster's data, or delete its bucket " + MetaBucket + " to import it"
+
+const errNoCopy existingData = "the database has buckets, and is no copy of the structure; " +
+	"pass copycatbolt.WithImport to import it, or move the file away to fetch the cluster's data"
 
 // replica connects a store with its structure, through one subscription after another.
 type replica struct {
@@ -40,8 +44,7 @@ func newReplica(cc copycat.CopyCat, name string, s *store, o options, apply appl
 // start decides what the file is to the structure, and subscribes.
 func (r *replica) start(ctx context.Context, cc copycat.CopyCat) (*copycat.Keeper[*copycat.Subscription], error) {
 	isEmpty, err := r.inspect()
-	hasOwnData := errors.Is(err, copycat.ErrExistingData) || errors.Is(err, copycat.ErrForeignPosition)
-	if hasOwnData && r.options.imports {
+	if errors.Is(err, errNoCopy) && r.options.imports {
 		err = r.importFile(ctx, cc)
 	}
 	// Only an empty file may create the structure. An empty structure in place of a lost one would replace the file.
@@ -81,12 +84,12 @@ func (r *replica) inspect() (isEmpty bool, err error) {
 		case err != nil || isEmpty:
 			return err
 		case stored == nil:
-			return existingData("the database has buckets, and is no copy of the structure" + remedies)
+			return errNoCopy
 		case stored.Owner != r.owner:
 			return fmt.Errorf("%w: the file is a copy of %q in cluster %s, and this node is in cluster %s%s",
-				copycat.ErrForeignPosition, stored.Owner.Name, stored.Owner.Cluster, r.owner.Cluster, remedies)
+				copycat.ErrForeignPosition, stored.Owner.Name, stored.Owner.Cluster, r.owner.Cluster, copyRemedies)
 		case stored.Transaction != tx.ID():
-			return existingData("another program has written to this copy, or has compacted it" + remedies)
+			return existingData("another program has written to this copy, or has compacted it" + copyRemedies)
 		}
 		return nil
 	})

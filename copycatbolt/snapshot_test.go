@@ -201,8 +201,8 @@ func TestRestoreKeepsALinkAndThePermissions(t *testing.T) {
 	}
 }
 
-// BenchmarkDigest gives the time for which changes wait before each snapshot, as bytes of content a second.
-func BenchmarkDigest(b *testing.B) {
+// filledMachine has 200,000 values of 256 bytes, and sets the benchmark's bytes to their sum.
+func filledMachine(b *testing.B) *machine {
 	const keys, size = 200_000, 256
 	m := loneMachine(b, tempPath(b))
 	ops := make([]op, keys)
@@ -211,7 +211,21 @@ func BenchmarkDigest(b *testing.B) {
 	}
 	m.mustApply(b, 1, ops...)
 	b.SetBytes(keys * size)
+	return m
+}
+
+// BenchmarkDigest gives the time for which changes wait before each snapshot.
+func BenchmarkDigest(b *testing.B) {
+	m := filledMachine(b)
 	for b.Loop() {
 		m.StateDigest()
+	}
+}
+
+func BenchmarkRestore(b *testing.B) {
+	m := filledMachine(b)
+	snapshot := m.snapshot(b)
+	for b.Loop() {
+		check(b, m.Restore(bytes.NewReader(snapshot)))
 	}
 }

@@ -296,3 +296,20 @@ func TestCheckFindsWhatDependsOnTheTransaction(t *testing.T) {
 		}
 	}
 }
+
+// BenchmarkTransaction applies batches of 128 changes, without syncs.
+func BenchmarkTransaction(b *testing.B) {
+	const size = 128
+	f, apply := emptyCopy(b), adapt(b, applyOp)
+	ops := make([]op, size)
+	for i := range ops {
+		ops[i] = op{Key: fmt.Sprint(i)}
+	}
+	changes := entryOf(b, 1, ops...)
+	for b.Loop() {
+		check(b, f.applyAll(changes, apply))
+		for i := range changes {
+			changes[i].commit.First += size
+		}
+	}
+}

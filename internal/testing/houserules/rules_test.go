@@ -70,9 +70,9 @@ func sources(t *testing.T, skipped ...string) []source {
 	return out
 }
 
-// mayPanic lists the places that panic. Raft's logger must not return from Panicf, and the group's step recovers
-// that. A Durable reports a failed transaction by a panic, which its subscription recovers.
-var mayPanic = []string{"raftgroup/internal/replica/storage.go", "copycatbolt/panics.go"}
+// raftPanics is the one place that panics: raft's logger must not return from
+// Panicf, and the group's step recovers it.
+const raftPanics = "raftgroup/internal/replica/storage.go"
 
 func TestNoPanicExitOrPrint(t *testing.T) {
 	t.Parallel()
@@ -87,7 +87,7 @@ func TestNoPanicExitOrPrint(t *testing.T) {
 			}
 			switch f := call.Fun.(type) {
 			case *ast.Ident:
-				if (f.Name == "panic" && !slices.Contains(mayPanic, s.name)) || f.Name == "println" || f.Name == "print" {
+				if (f.Name == "panic" && s.name != raftPanics) || f.Name == "println" || f.Name == "print" {
 					t.Errorf("%s: %s", s.fset.Position(call.Pos()), f.Name)
 				}
 			case *ast.SelectorExpr:
