@@ -57,6 +57,9 @@ func (l *Log[T]) TryAppend(ctx context.Context, values ...T) (offset uint64, err
 }
 
 func (l *Log[T]) tryAppend(ctx context.Context, values [][]byte) (offset uint64, err error) {
+	if l.hints.tooWide.Load() {
+		l.narrow(ctx)
+	}
 	return l.propose(ctx, base.V1, eventlogpb.Command{Op: eventlogpb.Command_APPEND, Values: values}, l.duePolicy(l.hints.hasConsumers.Load()))
 }
 

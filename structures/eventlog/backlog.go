@@ -14,12 +14,14 @@ type hints struct {
 	undecided    atomic.Bool // the log has the default limit, and no policy yet
 	hasConsumers atomic.Bool
 	tight        atomic.Bool // consumers hold back more than half of the limit
+	tooWide      atomic.Bool // see machine.needsNarrowing
 }
 
 func (m *machine) updateHints() {
 	m.hints.undecided.Store(m.isUndecided())
 	m.hints.hasConsumers.Store(m.consumers.Len() > 0)
 	m.hints.tight.Store(!m.hasRoom(m.retention.MaxBytes / 2))
+	m.hints.tooWide.Store(m.needsNarrowing())
 }
 
 // isUndecided takes a stored limit that equals the default as not chosen, because older builds store both alike.
@@ -107,7 +109,7 @@ func (m *machine) fullError() error {
 // Backlog implements base.Consumed.
 func (m *machine) Backlog() error {
 	c, bytes := m.slowest()
-	if !m.mayKeep() || bytes <= m.retention.MaxBytes/2 {
+	if !m.mayKeep() || bytes <= m.nominalBytes()/2 {
 		return nil
 	}
 	return fmt.Errorf("consumer %q has not processed %d MiB of the event log, which is full at %d MiB", c.name, bytes>>20, m.retention.MaxBytes>>20)

@@ -45,8 +45,15 @@ func (l *Log[T]) changeConsumer(ctx context.Context, op string, code eventlogpb.
 
 func (l *Log[T]) proposeConsumer(ctx context.Context, version byte, code eventlogpb.Command_Op, name string, offset uint64) error {
 	cmd := eventlogpb.Command{Op: code, Consumer: &eventlogpb.Consumer{Name: []byte(name), Offset: offset}}
-	_, err := l.propose(ctx, version, cmd, l.duePolicy(code != eventlogpb.Command_DELETE_CONSUMER))
-	return err
+	isStored := code != eventlogpb.Command_DELETE_CONSUMER
+	propose := func() error {
+		_, err := l.propose(ctx, version, cmd, l.duePolicy(isStored))
+		return err
+	}
+	if !isStored {
+		return propose()
+	}
+	return l.storeWithHeadroom(ctx, consumer{name: name, offset: offset}, code == eventlogpb.Command_SET_OFFSET, propose)
 }
 
 // Offset returns a consumer's stored offset, or Oldest if it has none. It is linearizable by default.

@@ -24,6 +24,7 @@ type Log[T any] struct {
 
 	// unstoredChoice is set if the program has chosen DefaultMaxBytes, until the feature level lets the log store that.
 	unstoredChoice atomic.Bool
+	narrowing      atomic.Bool // an append is in narrow
 }
 
 // Open opens the named log, and creates it if necessary.
@@ -47,9 +48,12 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 	return l, nil
 }
 
+// keepFeature names what needs format version 6.
+const keepFeature = "an event log's retention for consumers (automatic)"
+
 // propose commits a command, together with a policy if the feature level allows that.
 func (l *Log[T]) propose(ctx context.Context, version byte, cmd eventlogpb.Command, policy eventlogpb.Policy) (offset uint64, err error) {
-	if policy != eventlogpb.Policy_UNDECIDED && l.handle.TryUpgrade(ctx, base.V6, "an event log's retention for consumers (automatic)") {
+	if policy != eventlogpb.Policy_UNDECIDED && l.handle.TryUpgrade(ctx, base.V6, keepFeature) {
 		version, cmd.Policy = base.V6, policy
 	}
 	r, err := l.handle.ProposeAs(ctx, version, &cmd)

@@ -28,7 +28,7 @@ type Retention struct {
 	MaxAge time.Duration
 	// MaxBytes bounds the size of all events. Zero means DefaultMaxBytes, at which the log drops only what every named
 	// consumer has processed, and otherwise makes Append wait. That needs feature level 6. A consumer that has already
-	// lost events holds nothing back.
+	// lost events holds nothing back. While a new or rewound consumer catches up, such a log may grow by half.
 	MaxBytes int64
 }
 
@@ -61,7 +61,7 @@ func (l *Log[T]) SetRetention(ctx context.Context, r Retention) error {
 	var policy eventlogpb.Policy // any other limit shows by itself that it is chosen
 	switch r.MaxBytes {
 	case 0:
-		policy = eventlogpb.Policy_KEEP
+		policy, r.MaxBytes = eventlogpb.Policy_KEEP, l.keepingLimit(ctx)
 	case DefaultMaxBytes:
 		policy = eventlogpb.Policy_DROP
 	}
@@ -83,14 +83,14 @@ func (l *Log[T]) duePolicy(hasConsumers bool) eventlogpb.Policy {
 	return eventlogpb.Policy_UNDECIDED
 }
 
-func (l *Log[T]) hasPolicy(policy eventlogpb.Policy) (has bool) {
-	_ = l.handle.View(func() { has = l.machine.policy == policy }) // the next call reports a stopped handle
-	return has
+func (l *Log[T]) hasPolicy(policy eventlogpb.Policy) bool {
+	return l.holds(func() bool { return l.machine.policy == policy })
 }
 
 // chosenRetention returns the argument of SetRetention that would change nothing. It runs inside a View.
 func (l *Log[T]) chosenRetention() Retention {
 	r := l.machine.retention
+	r.MaxBytes = l.machine.nominalBytes()
 	if r.MaxBytes == DefaultMaxBytes && l.machine.mayKeep() && !l.unstoredChoice.Load() {
 		r.MaxBytes = 0
 	}
@@ -184,6 +184,10 @@ func (m *machine) applyRetention(now time.Time, cmd *eventlogpb.Command) result 
 	if err := r.check(); err != nil {
 		return result{err: err}
 	}
+	var replacedChoice int64
+	if !m.mayKeep() {
+		replacedChoice = m.retention.MaxBytes
+	}
 	switch {
 	case cmd.Policy != eventlogpb.Policy_UNDECIDED:
 		m.adopt(cmd.Policy) // an unchanged program's SetRetention may be what switches the log
@@ -196,5 +200,5 @@ func (m *machine) applyRetention(now time.Time, cmd *eventlogpb.Command) result 
 		m.intended = r
 	}
 	m.trim(now)
-	return result{intended: m.intended}
+	return result{intended: m.intended, replacedChoice: replacedChoice}
 }
