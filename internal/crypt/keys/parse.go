@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"encoding/base64"
 	"encoding/hex"
 	"fmt"
 	"regexp"
@@ -34,6 +35,9 @@ func Parse(text string) (*Ring, error) {
 			continue
 		}
 		id, word, err := r.addLine(strings.Fields(line.Text))
+		if err != nil && isEncodedTwice(text) {
+			return nil, fmt.Errorf("%w: the keyring was encoded twice: it decodes to the text of a keyring, so give that text instead", ErrInvalid)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("keyring, line %d: %w", line.Number, err)
 		}
@@ -60,6 +64,19 @@ func Parse(text string) (*Ring, error) {
 		return r, r.Force(primary)
 	}
 	return r, r.Use(primary)
+}
+
+// isEncodedTwice reports whether text is a keyring in hex or base64, as a secret store may hand it out.
+func isEncodedTwice(text string) bool {
+	digits := strings.Join(strings.Fields(text), "")
+	inner, err := hex.DecodeString(digits)
+	if err != nil {
+		inner, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(digits, "="))
+	}
+	if err == nil {
+		_, err = Parse(string(inner))
+	}
+	return err == nil
 }
 
 // addLine returns the word after the secret, if there is one.

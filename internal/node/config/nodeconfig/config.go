@@ -164,12 +164,12 @@ func (c *Config) Validate() error {
 	check(c.Profile <= gossip.Local, "Profile %d is not known", c.Profile)
 	check(c.BindAddress == "" || net.ParseIP(c.BindAddress) != nil, "BindAddress %.64q is not an IP address", c.BindAddress)
 	faults = slices.Concat(faults, tlsFaults(c.TLS), c.modeFaults())
-	check(len(c.ClusterKey) == 0 || isClusterKey(c.ClusterKey), "ClusterKey has %d bytes, not 16, 24 or 32", len(c.ClusterKey))
+	check(len(c.ClusterKey) == 0 || isClusterKey(c.ClusterKey), "ClusterKey %s", sizeFault(c.ClusterKey))
 	check(!c.SinglePort || c.TLS == nil || len(c.ClusterKey) > 0,
 		"SinglePort with TLS needs a ClusterKey: certificates do not protect gossip, so anyone who reaches the port could join")
 	check(len(c.ClusterKey) > 0 || len(c.OtherClusterKeys) == 0, "OtherClusterKeys are set, and no ClusterKey")
 	for i, key := range c.OtherClusterKeys {
-		check(isClusterKey(key), "OtherClusterKeys: number %d has %d bytes, not 16, 24 or 32", i+1, len(key))
+		check(isClusterKey(key), "OtherClusterKeys: number %d %s", i+1, sizeFault(key))
 	}
 	for _, p := range c.PeersToContact {
 		host, port, err := net.SplitHostPort(p)

@@ -12,6 +12,8 @@ import (
 	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
+var errEncodedTwice = errors.New("the cluster key was encoded twice: it decodes to the text of a key, so give that text instead")
+
 // DecodeClusterKey implements copycat.ParseClusterKey.
 func DecodeClusterKey(text string) ([]byte, error) {
 	lines, err := keyLines(text)
@@ -33,6 +35,9 @@ func DecodeClusterKeys(text string) (keys [][]byte, last string, _ error) {
 	}
 	for i, field := range strings.Fields(strings.ReplaceAll(strings.Join(lines, " "), ",", " ")) {
 		key, err := decodeKey(field)
+		if errors.Is(err, errEncodedTwice) {
+			return nil, "", fmt.Errorf("number %d: %w", i+1, err)
+		}
 		if err != nil {
 			return nil, "", fmt.Errorf("number %d: %w; a key must be on one line", i+1, err)
 		}
@@ -59,6 +64,24 @@ func isKey(text string) bool {
 	return err == nil
 }
 
+// isEncodedKey reports whether bytes that are no key are the text of one or more keys.
+func isEncodedKey(data []byte) bool {
+	if isClusterKey(data) {
+		return false
+	}
+	keys, _, _ := DecodeClusterKeys(string(data))
+	return len(keys) > 0
+}
+
+// sizeFault says what is wrong with a key of a Config that has another size than a cluster key.
+func sizeFault(key []byte) string {
+	fault := fmt.Sprintf("has %d bytes, not 16, 24 or 32", len(key))
+	if isEncodedKey(key) {
+		fault += ": it is still encoded as text, so decode it with ParseClusterKey"
+	}
+	return fault
+}
+
 // decodeKey reads hex or base64, either of which may be wrapped. Hex digits are valid base64 too, so those that are
 // wrapped or odd in number may have two readings.
 func decodeKey(text string) ([]byte, error) {
@@ -78,6 +101,9 @@ func decodeKey(text string) ([]byte, error) {
 		return nil, errors.New("the cluster key is neither hex nor base64")
 	case hexErr != nil:
 		key = fromBase64
+	}
+	if isEncodedKey(key) {
+		return nil, errEncodedTwice
 	}
 	if !isClusterKey(key) {
 		return nil, fmt.Errorf("the cluster key has %d bytes, not 16, 24 or 32", len(key))
