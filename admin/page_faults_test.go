@@ -120,6 +120,7 @@ func TestReplacedDiskInBrowser(t *testing.T) {
 
 	must(t, copycat.RemoveNode(t.Context(), cluster.Nodes[0], former))
 	b.awaitVerdict("Healthy")
+	b.awaitText("#events", "Replica replaced: former ")
 }
 
 // partition cuts one node off from the others.

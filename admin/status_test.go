@@ -68,7 +68,7 @@ func TestStatusWhileNodesFail(t *testing.T) {
 			t.Errorf("a structure on another node: %+v", s)
 		}
 		elected := func(e clusterstatus.Event) bool {
-			return e.Kind == "leader changed" && e.Node == c.Structures[0].Leader
+			return e.Kind == "leader elected" && e.Node == c.Structures[0].Leader
 		}
 		await(t, nodes[0], "", func(c clusterstatus.Cluster) bool { return slices.ContainsFunc(c.Events, elected) })
 

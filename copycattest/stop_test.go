@@ -3,6 +3,7 @@ package copycattest_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -59,7 +60,7 @@ func TestRestartReportsNoLeaderChange(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		for _, e := range got(got(node.Of(c.Node(0)))(t).Survey())(t).Peers {
 			for _, listed := range e.Report.Events {
-				if listed.Kind == copycat.EventLeaderChanged.String() && !listed.At.Before(restartedAt) {
+				if strings.HasPrefix(listed.Kind, "leader") && !listed.At.Before(restartedAt) {
 					t.Errorf("the status page lists %+v", listed)
 				}
 			}

@@ -71,7 +71,7 @@ function groupBy(items, keyOf) {
 }
 
 const TONES = {
-  good: ["healthy", "up", "available", "node joined", "quorum regained", "replica replaced"],
+  good: ["healthy", "up", "available", "node joined", "node reachable again", "quorum regained", "replica replaced", "replica rebuilt"],
   warn: ["warning", "degraded", "replica lost", "site promoted", "one voter"],
   bad: ["critical", "unreachable", "no leader", "no quorum", "node down", "quorum lost"],
 };

@@ -12,13 +12,14 @@ function render(status, query) {
 }
 
 // nodeLabels returns a function that names a node, by its host and data center if it has no name.
-// The end of the ID is added where that is not unique.
+// The end of the ID is added where that is not unique. An event has the name of a node that is no longer listed.
 function nodeLabels(nodes) {
   const labels = new Map();
   for (const [name, same] of groupBy(nodes, (node) => node.name || node.address && `${node.address.replace(/:11983$/, "")} in ${node.data_center}`)) {
     for (const { id } of same) labels.set(id, name && same.length === 1 ? name : `${name}…${id.slice(-6)}`);
   }
-  return (id, formerName) => labels.get(id) ?? formerName ?? `…${id.slice(-6)}`;
+  const former = (id, name = "") => name && !nodes.some((node) => node.name === name) ? name : `${name && `former ${name}`}…${id.slice(-6)}`;
+  return (id, formerName) => labels.get(id) ?? former(id, formerName);
 }
 
 const badge = (word) => html("span", { class: `badge ${tone(word)}` }, word);
@@ -178,7 +179,8 @@ function eventRow(event, label, status) {
   const site = event.kind === "site promoted" && status.nodes.find((node) => node.id === event.node)?.data_center;
   return html("li", { class: tone(event.kind) },
     html("span", {}, capitalized(event.kind), site ? `: ${site}, through ${nodes}` : nodes && `: ${nodes}`,
-      note(event.count > 1 ? `${subject} and ${number(event.count - 1)} more` : subject)),
+      note(event.count > 1 ? `${subject} and ${number(event.count - 1)} more` : subject),
+      note(event.seen_by && `seen by ${label(event.seen_by)}`)),
     html("time", { datetime: event.at }, clock(event.at)));
 }
 

@@ -22,87 +22,6 @@ type Cause struct {
 	Remedy string `json:"remedy"`
 }
 
-// downNodes returns the Cause for the voting nodes that are down, or nil. isVacated reports whether a node is known to
-// have no replicas left. Without a quorum that is in doubt, because the other side of a partition may know more.
-func downNodes(nodes []Node, quorumLost bool, isVacated func(Node) bool) *Cause {
-	var stopped, vacated, succeeded, displaced []Node
-	names := UniqueNames(nodes)
-	for _, n := range nodes {
-		switch {
-		case n.State != Unreachable || !n.IsDown():
-		case !quorumLost && isVacated(n):
-			vacated = append(vacated, n)
-		case n.HasSuccessor(nodes):
-			succeeded = append(succeeded, n)
-		case n.isDisplaced(nodes):
-			displaced = append(displaced, n)
-		default:
-			stopped = append(stopped, n)
-		}
-	}
-	if len(stopped)+len(vacated)+len(succeeded)+len(displaced) == 0 {
-		return nil
-	}
-	c := new(Cause)
-	for _, part := range []Cause{
-		stoppedNodes(stopped, names, quorumLost), vacatedNodes(vacated, names),
-		changedDirectories(succeeded, quorumLost), displacedNodes(displaced, names, quorumLost),
-	} {
-		c.Text, c.Remedy = strings.TrimSpace(c.Text+" "+part.Text), strings.TrimSpace(c.Remedy+" "+part.Remedy)
-	}
-	if quorumLost {
-		c.Remedy += " Only if their disks are lost, see copycat recover -h."
-	}
-	return c
-}
-
-// stoppedNodes describes the nodes that are down and have no successor, if there are any.
-// It names their addresses, because a node that advertises an address of another network looks just the same.
-func stoppedNodes(stopped []Node, names NodeNames, quorumLost bool) Cause {
-	if len(stopped) == 0 {
-		return Cause{}
-	}
-	var labels, addresses []string
-	for _, n := range stopped {
-		labels = append(labels, names.inMessage(n.ID))
-		if n.Address != "" {
-			addresses = append(addresses, n.Address)
-		}
-	}
-	c := Cause{Text: "Node " + labels[0] + " is stopped or cut off.", Remedy: "Start or reconnect it."}
-	if len(labels) > 1 {
-		c = Cause{Text: fmt.Sprintf("%d nodes are stopped or cut off: %s.", len(labels), firstOf(labels, ", ")), Remedy: "Start or reconnect them."}
-	}
-	if len(addresses) > 0 {
-		c.Remedy += " If a node runs, check its Hostname: nothing answers at " + firstOf(addresses, ", ") + "."
-	}
-	if !quorumLost {
-		c.Remedy += " If a node is permanently gone, first add a new node to replace it, and then run copycat remove-node."
-	}
-	return c
-}
-
-// vacatedNodes describes the nodes that are down and have no replicas, if there are any.
-func vacatedNodes(vacated []Node, names NodeNames) Cause {
-	var labels []string
-	for _, n := range vacated {
-		labels = append(labels, names.inMessage(n.ID))
-	}
-	switch len(vacated) {
-	case 0:
-		return Cause{}
-	case 1:
-		return Cause{
-			Text:   "Node " + labels[0] + " is stopped or cut off, and no structure has a replica on it.",
-			Remedy: "Start or reconnect it. If it is permanently gone, only one step is left: " + removeCommands(vacated),
-		}
-	}
-	return Cause{
-		Text:   fmt.Sprintf("%d nodes are stopped or cut off, and no structure has a replica on them: %s.", len(labels), firstOf(labels, ", ")),
-		Remedy: "Start or reconnect them. For each that is permanently gone, only one step is left: " + removeCommands(vacated),
-	}
-}
-
 // firstOf joins the first maxNamedNodes items.
 func firstOf(items []string, separator string) string {
 	if len(items) > maxNamedNodes {
@@ -191,6 +110,14 @@ func UniqueNames(nodes []Node) NodeNames {
 
 // Of returns a node's label if that is unique, and otherwise its ID, or "-" for no node.
 func (n NodeNames) Of(nodeID string) string { return cmp.Or(n[nodeID], nodeID, "-") }
+
+// inRemedy is inMessage for a remedy, in which nothing replaces IDs, because its commands need them.
+func (n NodeNames) inRemedy(node Node) string {
+	if n[node.ID] == "" && node.Name != "" {
+		return node.Name + " (" + node.ID + ")"
+	}
+	return n.inMessage(node.ID)
+}
 
 // inMessage is Of for a message, in which the command and the page replace each ID with a label. A label that
 // contains its ID would appear twice.

@@ -95,6 +95,14 @@ type Node struct {
 	Level      *uint32     `json:"feature_level,omitempty"` // the last known one
 	Version    string      `json:"version,omitempty"`       // the release, if the node has reported it; up to 0.13, the module's version
 	Vitals
+
+	GossipAddress string `json:"-"` // empty once gossip has forgotten the node
+}
+
+// mayVote reports whether the node runs, and can take the votes of another.
+func (n Node) mayVote() bool {
+	isWithdrawn := n.NonVoting || n.Leaving || n.Drained
+	return !isWithdrawn && !n.IsDown()
 }
 
 // IsDown reports whether the node answers on neither port.

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
 const (
@@ -23,6 +25,8 @@ type Event struct {
 	Structure     string    `json:"structure,omitempty"` // an ID, or "catalog"
 	StructureName string    `json:"structure_name,omitempty"`
 	Count         int       `json:"count"`
+	// SeenBy is the only node that has found Node down, or reachable again. That node may itself have been cut off.
+	SeenBy string `json:"seen_by,omitempty"`
 }
 
 func (e *Event) resembles(o *Event) bool {
@@ -34,12 +38,21 @@ type History struct {
 	mu    sync.Mutex
 	ring  [maxEvents]Event
 	added int
+
+	// These are for Observe.
+	self    id.Node
+	began   time.Time
+	leaders map[id.Structure]id.Node // the last known ones of the replicas here
 }
 
 // Add records an event. A burst takes one slot, so that thousands of elections do not displace their cause.
 func (h *History) Add(e Event) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.addLocked(e)
+}
+
+func (h *History) addLocked(e Event) {
 	for i := h.added - 1; e.Structure != "" && i >= max(h.added-maxEvents, 0); i-- {
 		if earlier := &h.ring[i%maxEvents]; earlier.resembles(&e) {
 			earlier.Count++
@@ -72,7 +85,7 @@ func mergeEvents(reports []*Report) []Event {
 		others := all
 		for _, e := range r.Events {
 			if i := slices.IndexFunc(others, func(o Event) bool { return e.resembles(&o) }); i >= 0 {
-				all[i].Count = max(all[i].Count, e.Count)
+				all[i].Count, all[i].SeenBy = max(all[i].Count, e.Count), ""
 			} else {
 				all = append(all, e)
 			}

@@ -32,7 +32,7 @@ func Merge(s Survey) Cluster {
 	c.Keys, c.Health = neededKeys(c.Structures, c.Nodes), c.health()
 	c.Standby = summarizeStandby(s.Standby, c.Structures)
 	c.Upgrade = describeUpgrade(s.Upgrade, &c)
-	down := downNodes(c.Nodes, c.Totals.Unavailable > 0, func(n Node) bool { return n.Replicas == 0 })
+	down := diagnosis{nodes: c.Nodes, conditions: c.Conditions, structures: c.Structures, quorumLost: c.Totals.Unavailable > 0}.cause()
 	c.Cause = cmp.Or(c.blameCredentials(), otherCluster(c.Conditions), down)
 	advisedPromotion := slices.ContainsFunc(c.Conditions, func(o Condition) bool { return o.Advises(reason.Promote) })
 	if down != nil && (advisedPromotion || c.Standby.isPrimaryDown(c.Nodes)) {

@@ -43,7 +43,7 @@ func FindOutage(nodes []Node, conditions []Condition) Outage {
 	slices.Sort(o.Sites)
 	o.Sites = slices.DeleteFunc(slices.Compact(o.Sites), func(site string) bool { return site == "" || running[site] })
 	o.quorumLost = slices.ContainsFunc(conditions, func(c Condition) bool { return c.Kind == condition.NoQuorum && o.IsNamedIn(c.Cause) })
-	o.Cause = downNodes(nodes, o.quorumLost, func(Node) bool { return false }) // nodes from gossip have no count of replicas
+	o.Cause = diagnosis{nodes: nodes, conditions: conditions, quorumLost: o.quorumLost}.cause()
 	if o.Cause != nil && slices.ContainsFunc(conditions, func(c Condition) bool { return c.Advises(reason.Promote) }) {
 		o.Cause.Remedy = lostSiteRemedy
 	}

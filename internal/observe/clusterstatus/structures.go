@@ -82,9 +82,6 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 		Members: append([]Member{}, view.Members...), Commits: view.Commits, Quiesced: view.Quiesced, Waits: view.Waits,
 	}
 	s.Bytes, s.NoStandby, s.VoterDataCenters = view.Bytes, view.NoStandby, view.VoterDataCenters
-	if s.Catalog && countVoters(view.Members) >= 3 && reason.LacksNodes(s.Waits) {
-		s.Waits = "" // the catalog asks for five voters, but three are enough
-	}
 	s.StandbyMissing = view.Paired && !m.spansSites(view.Members)
 	if view.Paired && !s.StandbyMissing {
 		s.StandbyLag = new(view.StandbyLag.Seconds())
@@ -114,6 +111,7 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 	if view.Leads {
 		s.Lag = &lag
 	}
+	s.Waits = s.mainWait()
 	switch {
 	case !hasQuorum(s.Members, func(Member) bool { return true }):
 		s.State = NoQuorum
@@ -129,6 +127,24 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 	}
 	s.DependsOn = m.dependencies(s.Members)
 	return s
+}
+
+// mainWait returns Waits, unless that is about further voters while something else matters more.
+func (s Structure) mainWait() string {
+	down := slices.IndexFunc(s.Members, func(m Member) bool { return m.Down && m.Voter })
+	switch {
+	case !reason.LacksNodes(s.Waits):
+	case down >= 0:
+		return "the voter on node " + s.Members[down].Node + " is down"
+	case s.Catalog && countVoters(s.Members) >= 3:
+		return "" // the catalog asks for five voters, but three are enough
+	}
+	return s.Waits
+}
+
+// votesOn reports whether the structure has a voter on a node.
+func (s Structure) votesOn(node string) bool {
+	return slices.ContainsFunc(s.Members, func(m Member) bool { return m.Node == node && (m.Voter || m.Outgoing) })
 }
 
 // spansSites reports whether members on nodes that may vote are in more than one data center. A node that gossip

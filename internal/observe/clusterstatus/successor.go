@@ -14,19 +14,15 @@ func (n Node) HasSuccessor(nodes []Node) bool { return n.Name != "" && n.isDispl
 func (n Node) isDisplaced(nodes []Node) bool {
 	return n.IsDown() && n.Address != "" && slices.ContainsFunc(nodes, func(next Node) bool {
 		sameMachine := next.Name == n.Name && next.Address == n.Address && placement.SameDataCenter(next.DataCenter, n.DataCenter)
-		mayVote := !next.NonVoting && !next.Leaving && !next.Drained
-		return sameMachine && mayVote && !next.IsDown()
+		return sameMachine && next.mayVote()
 	})
 }
 
 // isReplaced reports whether a successor has taken over all replicas of the node, so that an operator has nothing to do.
 func (n Node) isReplaced(nodes []Node) bool { return n.Replicas == 0 && n.HasSuccessor(nodes) }
 
-// changedDirectories describes the nodes that have a successor and still have replicas, if there are any.
-func changedDirectories(former []Node, quorumLost bool) Cause {
-	if len(former) == 0 {
-		return Cause{}
-	}
+// changedDirectories describes the nodes that have a successor and still have replicas.
+func (d diagnosis) changedDirectories(former []Node) Cause {
 	var machines []string
 	for _, n := range former {
 		if !slices.Contains(machines, n.Name) {
@@ -35,46 +31,58 @@ func changedDirectories(former []Node, quorumLost bool) Cause {
 	}
 	c := Cause{
 		Text:   "Node " + machines[0] + " runs with another data directory, and structures still have replicas in its former one.",
-		Remedy: "Mount the former volume if it still exists.",
+		Remedy: "Mount the former volume of " + machines[0] + " if it still exists.",
 	}
 	if len(machines) > 1 {
 		c.Text = "Nodes " + firstOf(machines, ", ") + " run with other data directories, and structures still have replicas in their former ones."
-		c.Remedy = "Mount the former volumes if they still exist, together or the newest first."
+		c.Remedy = "Mount the former volumes of " + firstOf(machines, ", ") + " if they still exist, together or the newest first."
 	}
-	if !quorumLost {
+	if !d.quorumLost {
 		c.Text += " When several machines change their directories, these replicas wait for ReplaceAfter, because a volume may only be late."
-		c.Remedy += " If a volume is permanently gone, end the wait with " + removeCommands(former)
+		c.Remedy += " If a volume is permanently gone, end the wait with " + d.removeCommands(former)
 	}
 	return c
 }
 
-// displacedNodes describes the nodes without a name at whose addresses other nodes run, if there are any.
-func displacedNodes(former []Node, names NodeNames, quorumLost bool) Cause {
-	if len(former) == 0 {
-		return Cause{}
-	}
-	var labels []string
-	for _, n := range former {
-		labels = append(labels, names.inMessage(n.ID))
-	}
+// displacedNodes describes the nodes without a name at whose addresses other nodes run.
+func (d diagnosis) displacedNodes(former []Node) Cause {
 	c := Cause{
-		Text:   "Node " + labels[0] + " is down, and a node with another data directory runs at its address.",
-		Remedy: "Mount the former volume if it still exists.",
+		Text:   "Node " + d.inText(former) + " is down, and a node with another data directory runs at its address.",
+		Remedy: "Mount the former volume of " + d.inRemedy(former) + " if it still exists.",
 	}
 	if len(former) > 1 {
-		c.Text = "Nodes " + firstOf(labels, ", ") + " are down, and nodes with other data directories run at their addresses."
-		c.Remedy = "Mount the former volumes if they still exist, together or the newest first."
+		c.Text = "Nodes " + d.inText(former) + " are down, and nodes with other data directories run at their addresses."
+		c.Remedy = "Mount the former volumes of " + d.inRemedy(former) + " if they still exist, together or the newest first."
 	}
-	if !quorumLost {
-		c.Remedy += " If a volume is permanently gone, run " + removeCommands(former)
+	if !d.quorumLost {
+		c.Remedy += " If a volume is permanently gone, run " + d.removeCommands(former)
 	}
 	return c
 }
 
-func removeCommands(nodes []Node) string {
-	var commands []string
-	for _, n := range nodes {
-		commands = append(commands, "copycat remove-node -node "+n.ID+" DIR")
+// hasNamesake reports whether one node that can take the votes of n runs under its name, at any address.
+func (d diagnosis) hasNamesake(n Node) bool {
+	namesakes := slices.DeleteFunc(slices.Clone(d.nodes), func(o Node) bool {
+		return o.Name != n.Name || !o.mayVote() || !placement.SameDataCenter(o.DataCenter, n.DataCenter)
+	})
+	if n.Name == "" || len(namesakes) != 1 {
+		return false
 	}
-	return firstOf(commands, " or ")
+	return !slices.ContainsFunc(d.structures, func(s Structure) bool { return s.votesOn(n.ID) && s.votesOn(namesakes[0].ID) })
+}
+
+// renewedNodes describes the nodes that have a namesake at another address.
+func (d diagnosis) renewedNodes(former []Node) Cause {
+	c := Cause{
+		Text:   "Node " + d.inText(former) + " is down, and a node of that name runs at another address with another data directory.",
+		Remedy: "If the data directory of " + d.inRemedy(former) + " still exists, start a node on it.",
+	}
+	if len(former) > 1 {
+		c.Text = "Nodes " + d.inText(former) + " are down, and nodes of these names run at other addresses with other data directories."
+		c.Remedy = "If the data directories of " + d.inRemedy(former) + " still exist, start nodes on them."
+	}
+	if !d.quorumLost {
+		c.Remedy += " If a directory is permanently gone, run " + d.removeCommands(former)
+	}
+	return c
 }

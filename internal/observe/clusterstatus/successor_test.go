@@ -93,7 +93,7 @@ func TestNodeWithoutReplicasNeedsOnlyItsRemoval(t *testing.T) {
 		says, omits string
 	}{
 		"its replicas have moved": {"a1 b1 c1", []string{"gone"}, remove, add},
-		"two of them":             {"a1 b1 c1", []string{"gone", "too"}, remove + " or copycat remove-node -node too DIR", add},
+		"two of them":             {"a1 b1 c1", []string{"gone", "too"}, remove + " (for gone:1) or copycat remove-node -node too DIR", add},
 		"it still votes":          {"a1 b1 gone", []string{"gone"}, add, remove},
 		"no quorum":               {"a1 b1 c1", []string{"gone", "b1", "c1"}, "copycat recover", "remove-node"},
 	} {

@@ -103,6 +103,9 @@ const (
 	Diverged               = "diverged"
 )
 
+// WhereDir follows a command that advice gives with the operand DIR.
+const WhereDir = ", where DIR is the data directory of a running node"
+
 // CredentialsRemedy replaces the remedy of a condition that follows from a fault of the credentials.
 const CredentialsRemedy = "first correct the keys or certificates, which keep running nodes from connecting; no data is lost"
 

@@ -14,7 +14,7 @@ func (f *Facts) archiveConditions() (found []Condition) {
 		found = append(found, Condition{
 			Kind: condition.ArchiveLagging, Severity: condition.Warning,
 			Cause:  fmt.Errorf("the archive is %s behind", f.Archive.Lag.Round(time.Second)),
-			Remedy: "check that a node runs the archiver, and that it reaches the store; if archiving was ended on purpose, run copycat archive -end DIR",
+			Remedy: "check that a node runs the archiver, and that it reaches the store; if archiving was ended on purpose, run copycat archive -end DIR" + condition.WhereDir,
 		})
 	}
 	if f.Archive.Failure != "" {
@@ -31,7 +31,7 @@ func archiveRemedy(cause archiving.Cause) string {
 	case archiving.CauseQuorum:
 		return condition.ArchiveQuorumRemedy
 	case archiving.CauseDirectory:
-		return "mount the share; if the directory was emptied on purpose, run copycat archive -end DIR to begin a new archive there"
+		return "mount the share; if the directory was emptied on purpose, begin a new archive there with copycat archive -end DIR" + condition.WhereDir
 	case archiving.CauseLoss:
 		return "find out what has deleted the objects, such as an expiry rule, and check with copycat archive what is left; this warning ends after an hour"
 	case archiving.CauseSplit:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -77,11 +79,31 @@ func (f *Facts) voterConditions() []Condition {
 		}
 		if slices.ContainsFunc(f.Succeeded, func(node id.Node) bool { return node.String() == c.Peer }) {
 			found[i].Remedy = "a node with another data directory runs at that node's address; " + formerDirectoryRemedy(c.Peer)
+		} else if f.hasNamesake(c.Peer, alive) {
+			found[i].Remedy = "a node with that name and another data directory runs at another address; " + formerDirectoryRemedy(c.Peer)
 		} else if f.isRolledBack(c.Peer) {
 			found[i].Remedy = upgradeAgainRemedy
 		}
 	}
 	return found
+}
+
+// hasNamesake reports whether a node is down, and one that can take its votes runs under its name.
+func (f *Facts) hasNamesake(node string, alive map[id.Node]bool) bool {
+	i := slices.IndexFunc(f.Expected, func(o gossip.Node) bool { return !alive[o.ID] && o.ID.String() == node })
+	if i < 0 || f.Expected[i].Name == "" {
+		return false
+	}
+	former := f.Expected[i]
+	return slices.ContainsFunc(f.Expected, func(next gossip.Node) bool {
+		sameName := next.Name == former.Name && placement.SameDataCenter(next.DataCenter, former.DataCenter)
+		votesBeside := func(g *api.GroupStatus) bool {
+			voters := slices.Collect(maps.Values(g.Voters))
+			return slices.Contains(voters, former.ID) && slices.Contains(voters, next.ID)
+		}
+		isAvailable := alive[next.ID] && peers.MayVote(next)
+		return sameName && isAvailable && !slices.ContainsFunc(f.Groups, votesBeside)
+	})
 }
 
 // silentAddress returns the address of a node that is not alive, or "". The node may run all the same, in a network
@@ -95,7 +117,7 @@ func (f *Facts) silentAddress(node string, alive map[id.Node]bool) string {
 }
 
 func formerDirectoryRemedy(node string) string {
-	return "check that each node has its volume mounted; if the former directory is permanently gone, end the wait with copycat remove-node -node " + node
+	return "check that each node has its volume mounted; if the former directory is permanently gone, end the wait with copycat remove-node -node " + node + " DIR" + condition.WhereDir
 }
 
 // downVoters returns one condition for each node with missing voters, however many groups that affects.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
@@ -75,6 +76,22 @@ func TestUnknownDataCentersOfAList(t *testing.T) {
 	} {
 		if got := unknownDataCenters(c.options, known); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestDownVoterWithANamesakeNeedsNoNewNode(t *testing.T) {
+	t.Parallel()
+	former, next := gossip.Node{ID: id.Node{1}, Name: "c"}, gossip.Node{ID: id.Node{2}, Name: "c", Alive: true}
+	nodes := []gossip.Node{former, next}
+	for nextVotes, want := range map[bool]string{false: "copycat remove-node -node " + former.ID.String() + " DIR, where DIR is", true: "first add a node"} {
+		g := &api.GroupStatus{Voters: map[id.Replica]id.Node{1: former.ID}}
+		if nextVotes {
+			g.Voters[2] = next.ID
+		}
+		f := Facts{Nodes: nodes, Expected: nodes, Groups: []*api.GroupStatus{g}}
+		if got := f.voterConditions(); len(got) != 1 || !strings.Contains(got[0].Remedy, want) {
+			t.Errorf("got %v, want a remedy with %q", got, want)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func TestReportGolden(t *testing.T) {
 	}
 	released := new(golden.Filled[clusterstatus.Report]())
 	released.Conditions[0].RemedyCode = "" // the stored report is from a release without codes
-	released.Replicas[0].VoterDataCenters = nil
+	released.Replicas[0].VoterDataCenters, released.Events[0].SeenBy = nil, ""
 	for want, data := range map[*clusterstatus.Report][]byte{want: fresh, released: golden.Read(t, "report.bin", fresh)} {
 		if got, err := clusterstatus.DecodeReport(data); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v, %v; want %+v", got, err, want)

@@ -53,7 +53,7 @@ func (v *Surveyor) report(ctx context.Context) *clusterstatus.Report {
 // withoutProgramText cuts a cause where it starts to quote the program, whose errors and panics may contain its data.
 func withoutProgramText(cause error, nameOf func(ulid string) string) error {
 	if text, cut := redact.Details(cause, api.ErrProvider, api.ErrStateMachine); cut {
-		return errors.New(names.Annotate(text, nameOf) + " (copycat status DIR on that node shows the program's error)")
+		return errors.New(names.Annotate(text, nameOf) + " (copycat status on that node's data directory shows the program's error)")
 	}
 	return cause
 }

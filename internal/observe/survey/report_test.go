@@ -31,7 +31,7 @@ func TestReportOfJointConfiguration(t *testing.T) {
 }
 
 func TestReportCutsProgramTextFromOtherCauses(t *testing.T) {
-	const hint = " (copycat status DIR on that node shows the program's error)"
+	const hint = " (copycat status on that node's data directory shows the program's error)"
 	s, nameOf := id.Structure{15: 1}.String(), func(string) string { return "orders" }
 	failed := fmt.Errorf("structure %s: %w: secret %[1]s: %[3]w: secret", s, api.ErrStateMachine, api.ErrProvider)
 	short := "structure " + s + ` ("orders"): state machine failed` + hint

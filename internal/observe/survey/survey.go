@@ -62,7 +62,7 @@ func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
 		return clusterstatus.Peer{Report: report, Err: err, Node: clusterstatus.Node{
 			ID: o.ID.String(), Name: o.Name, DataCenter: o.DataCenter, Rack: o.Rack, Address: o.Transport,
 			Leaving: o.Left, NonVoting: o.NonVoting, Drained: o.Drained, Millis: clusterstatus.Millis(rtt),
-			Level: levelOf(o),
+			Level: levelOf(o), GossipAddress: o.Address,
 		}}
 	})
 	if life.Err() != nil { // the calls failed because of this node

@@ -76,7 +76,8 @@ func (a *adoption) swap(ctx context.Context, live catalog.Record) (err error) {
 	}
 	switch err = a.finish(ctx, err); {
 	case errors.Is(err, catalog.ErrExists) && live.Lives():
-		return fmt.Errorf("%w, and its former state is deleted; if the cluster has an archive, get that state with: copycat restore -at %s -structure %s -as new ARCHIVE DIR",
+		return fmt.Errorf("%w, and its former state is deleted; if the cluster has an archive, get that state with: copycat restore -at %s -structure %s -as new ARCHIVE DIR"+
+			", where DIR is the data directory of a running node",
 			errOvertaken(err), began.UTC().Format(time.RFC3339Nano), a.as)
 	case errors.Is(err, catalog.ErrExists):
 		return errOvertaken(err)

@@ -16,5 +16,7 @@ const (
 )
 
 // LacksNodes reports whether the text of api.GroupStatus.Waits, which has no code, says that a group has fewer voters
-// than desired, and that no node can take another.
-func LacksNodes(waits string) bool { return strings.HasSuffix(waits, "too few nodes") }
+// than desired, and that no node can take another yet.
+func LacksNodes(waits string) bool {
+	return strings.HasSuffix(waits, "too few nodes") || strings.HasSuffix(waits, "too few established nodes")
+}

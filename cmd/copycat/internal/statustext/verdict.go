@@ -84,7 +84,7 @@ func groupBy[T any](items []T, key func(T) string) (groups [][]T) {
 func GossipedNodes(s nodestatus.Status) (nodes []clusterstatus.Node) {
 	for _, n := range s.Nodes {
 		node := clusterstatus.Node{
-			ID: n.NodeID, Name: n.Name, DataCenter: n.DataCenter, Address: n.Address,
+			ID: n.NodeID, Name: n.Name, DataCenter: n.DataCenter, Address: n.Address, GossipAddress: n.Gossip,
 			NonVoting: n.NonVoting, Leaving: n.Leaving, Drained: n.Drained, State: clusterstatus.Up,
 		}
 		switch {

@@ -12,6 +12,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -48,6 +49,8 @@ type Host interface {
 
 // Registry is safe for concurrent use. Before Attach, only Label and OfOwnKind may be called.
 type Registry struct {
+	nodes atomic.Pointer[map[string]string] // names by ID; see NameNodes
+
 	catalog Catalog
 	host    Host
 	added   chan struct{} // cap 1

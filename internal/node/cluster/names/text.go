@@ -57,7 +57,11 @@ func Shorten(message string, nodeLabels map[string]string) string {
 // Annotate adds the quoted name to each ID in a message, and calls the catalog "the catalog". The layers that write
 // messages know only IDs.
 func Annotate(message string, nameOf func(ulid string) string) string {
-	return idPattern.ReplaceAllStringFunc(nameCatalog(message), func(match string) string {
+	return addNames(nameCatalog(message), nameOf)
+}
+
+func addNames(message string, nameOf func(ulid string) string) string {
+	return idPattern.ReplaceAllStringFunc(message, func(match string) string {
 		if name := nameOf(match[:idLength]); name != "" && !strings.HasSuffix(match, `"`) {
 			return fmt.Sprintf("%s (%q)", match, name)
 		}
@@ -85,6 +89,7 @@ func (e *annotatedError) Error() string { return e.text }
 func (e *annotatedError) Unwrap() error { return e.err }
 
 // Logger returns a logger that adds "structure_name" to records with a "structure" or "group" attribute.
+// An attribute that is a peer's ID gets that peer's name beside it, such as "node_name", and so does an ID within a text.
 func (r *Registry) Logger(log *slog.Logger) *slog.Logger {
 	return slog.New(&logHandler{Handler: log.Handler(), names: r})
 }
@@ -116,9 +121,9 @@ func isSubject(a slog.Attr) bool { return a.Key == "structure" || a.Key == "grou
 
 func (h *logHandler) Handle(ctx context.Context, record slog.Record) error {
 	subject, original := h.subject, record
-	record = slog.NewRecord(record.Time, record.Level, record.Message, record.PC)
+	record = slog.NewRecord(record.Time, record.Level, h.names.withNodeNames(record.Message), record.PC)
 	original.Attrs(func(a slog.Attr) bool {
-		record.AddAttrs(readable(a))
+		h.names.addNamed(&record, readable(a))
 		if isSubject(a) {
 			subject = a.Value.String()
 		}
