@@ -59,6 +59,9 @@ func TestStatusOfALeaveWithoutAMajority(t *testing.T) {
 	long.Medium(t)
 	t.Parallel()
 	cfgs := []*copycat.Config{config(t, "berlin"), config(t, "lisbon"), config(t, "paris"), config(t, "rome")}
+	for _, cfg := range cfgs {
+		cfg.VoteMoveTimeout = -1 // so that Shutdown stands for a loss
+	}
 	nodes, id := three(t, cfgs[:3])
 	settled(t, nodes)
 	cfgs[3].PeersToContact = []string{nodes[0].Status().GossipAddress}

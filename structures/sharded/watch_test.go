@@ -33,7 +33,9 @@ func TestWatchGetsAllOfALargeBatch(t *testing.T) {
 // A server that holds no copy of a shard, and reaches no other, concludes from its shard map that it is cut off.
 func TestRequireQuorumWithoutACopy(t *testing.T) {
 	long.Only(t)
-	simulate(t, 4, 4, func(t *testing.T, c *cluster) {
+	keepVotes := func(cfg *copycat.Config) { cfg.VoteMoveTimeout = -1 } // or the node would get a copy
+	modelrig.Simulate(t, 4, func(_ context.Context, t *testing.T, nodes *modelrig.Cluster) {
+		c := serveOn(t, nodes, nodes.Nodes, 4, WithShards(1), WithTakeoverAfter(1<<50))
 		c.healthy()
 		node := slices.IndexFunc(c.stores, func(s *Store[string]) bool { return hosted(s) == 0 })
 		s, w := c.stores[node], c.watch(node, "", "")
@@ -48,7 +50,7 @@ func TestRequireQuorumWithoutACopy(t *testing.T) {
 		modelrig.Is(t, modelrig.Err(w.Next(ctx)), copycat.ErrNoQuorum)
 		modelrig.Is(t, getError(s.Get(ctx, "k", copycat.Linearizable)), copycat.ErrNoQuorum)
 		modelrig.Is(t, modelrig.Err(s.Put(ctx, "k", "w")), ErrUnavailable)
-	}, WithShards(1), WithTakeoverAfter(1<<50))
+	}, keepVotes)
 }
 
 // Each watcher is idle in most shards, and some resume from their cursors after every event.

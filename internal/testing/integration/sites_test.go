@@ -31,6 +31,7 @@ func startSites(t *testing.T, layout string) *siteCluster {
 	for _, site := range layout {
 		cfg := testConfig(t, string(site), peers...)
 		cfg.ReplaceAfter = 3 * time.Second
+		cfg.VoteMoveTimeout = -1 // so that stop stands for the loss of a site
 		cc := start(t, cfg)
 		c.configs, c.nodes, peers = append(c.configs, cfg), append(c.nodes, cc), append(slices.Clone(peers), cc.Status().GossipAddress)
 	}

@@ -74,6 +74,7 @@ func TestSoleHolderBesideAVoterThatSkipped(t *testing.T) {
 	long.Only(t)
 	const second = near
 	twoAtHome := func(i int, cfg *copycat.Config) {
+		cfg.VoteMoveTimeout = -1 // the second stop is to take the quorum away
 		if i == second {
 			cfg.DataCenter = "home"
 		}
