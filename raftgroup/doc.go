@@ -30,7 +30,7 @@
 //     readdelay.go, session.go, subscription.go, subscription_reads.go.
 //   - The host and its lists: host.go, host_registry.go, host_subscribers.go, host_stored.go, host_callbacks.go.
 //   - Creating and joining: host_birth.go, host_join.go, host_joiner.go.
-//   - Removal and recovery: host_offline.go, host_deletion.go, host_vacate.go, host_stopped.go,
+//   - Removal and recovery: host_offline.go, host_parked.go, host_deletion.go, host_vacate.go, host_stopped.go,
 //     host_setaside.go, host_supersede.go, superseded.go, rebuild.go, host_rebuild.go, snapshot_audit.go.
 //   - Backup and restore: host_export.go, host_import.go, host_readlog.go. Copies outside a group: mirror.go.
 //   - A snapshot on request: host_takesnapshot.go.

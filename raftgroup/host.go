@@ -36,6 +36,7 @@ type Host struct {
 	started     bool
 	registry    registry
 	offline     offlineReplicas
+	parked      parkedReplicas
 	subscribers subscribers
 	joins       joins
 }
@@ -44,6 +45,7 @@ type Host struct {
 // Start, or before a simulation calls Tick and Step.
 func NewHost(cfg Config) (*Host, error) {
 	h := newHost(cfg)
+	h.rt.Started = h.env.Wall()
 	for _, st := range cfg.Log.Groups() {
 		if err := h.rt.Open(st); err != nil {
 			return nil, err
@@ -59,9 +61,9 @@ func NewHost(cfg Config) (*Host, error) {
 // newHost returns a host without replicas.
 func newHost(cfg Config) *Host {
 	h := &Host{env: hostenv.New(cfg)}
-	h.rt = replica.NewRuntime(h.env, replicaRegistry{h, &h.registry, &h.offline, &h.subscribers, &h.joins})
+	h.rt = replica.NewRuntime(h.env, replicaRegistry{h, &h.registry, &h.offline, &h.parked, &h.subscribers, &h.joins})
 	h.registry, h.subscribers, h.joins, h.offline.host = newRegistry(h), newSubscribers(h), newJoins(h), h
-	h.balancer.host = h
+	h.parked.host, h.balancer.host = h, h
 	h.stopped = stoppedReplicas{env: h.env, rt: h.rt, registry: &h.registry, offline: &h.offline}
 	return h
 }
@@ -123,6 +125,7 @@ func (h *Host) Tick() {
 		h.subscribers.serveWaiting()
 	}
 	h.subscribers.expireWaiting()
+	h.parked.tick()
 	for _, node := range h.rt.Refusals.Next(h.env.Clock.Now()) {
 		pinger{h}.probe(node)
 	}

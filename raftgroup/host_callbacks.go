@@ -15,6 +15,7 @@ type replicaRegistry struct {
 	host *Host
 	*registry
 	*offlineReplicas
+	*parkedReplicas
 	*subscribers
 	*joins
 }

@@ -111,7 +111,7 @@ func (h *Host) Unsettled() string {
 			out = append(out, fmt.Sprintf("%d %s", n, many))
 		}
 	}
-	removed, again := 0, 0
+	removed, again := len(h.parked.byStructure), 0
 	for _, l := range h.offline.phases {
 		if l == offlineRemoving {
 			removed++

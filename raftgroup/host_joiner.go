@@ -42,8 +42,9 @@ type joinGrant struct {
 	genesis  api.Genesis
 	snapshot wire.ToldSnapshot // zero: none, the log is whole
 	members  []id.Node
-	joiners  []id.Node // they were granted the same snapshot earlier
-	logStart uint64    // see grouppb.JoinResponse
+	joiners  []id.Node        // they were granted the same snapshot earlier
+	logStart uint64           // see grouppb.JoinResponse
+	reuses   *replica.Replica // the parked replica to start from instead of the snapshot, or nil
 }
 
 // decodeGrant reads the answer to a JoinRequest.
@@ -102,10 +103,8 @@ func (n *joiner) joinOnce(h *Host) error {
 	if hasMember(g.SharedStatus(), g.ID()) {
 		return nil
 	}
-	index, err := h.env.Log.LastIndex(g.LocalID())
-	if err != nil {
-		return err
-	}
+	// Not the last index: the uncommitted entries of a replica that was parked may differ from the leader's.
+	index := max(g.SharedStatus().Commit, g.Dir().Files.Names()[0].Index)
 	level, err := replica.Ask(h.env.Ctx, g, replica.WantedLevel{})
 	if err != nil {
 		return err
@@ -160,6 +159,9 @@ func (n *joiner) makeReplica(h *Host) (*replica.Replica, error) {
 	if g, err := h.joins.useFirstReplica(n); g != nil || err != nil {
 		return g, err
 	}
+	if g, err := n.useParked(h); g != nil || err != nil {
+		return g, err
+	}
 	if err := n.seed(h); err != nil {
 		n.fails = err
 		return nil, err
@@ -207,7 +209,8 @@ func (n *joiner) requestGrant(h *Host) error {
 	waiting := slices.Clone(h.subscribers.waiting[n.structure])
 	h.mu.Unlock()
 	h.ExpectJoin(n.hint)
-	resp, err := askToJoin(h.env, n.structure, n.nonce, &n.hint)
+	parked := h.parked.of(n.structure)
+	resp, err := askToJoin(h.env, n.structure, n.nonce, parked, &n.hint)
 	if err != nil {
 		return err
 	}
@@ -216,17 +219,23 @@ func (n *joiner) requestGrant(h *Host) error {
 	if n.grant, err = decodeGrant(n.structure, resp); err != nil {
 		return err
 	}
+	if resp.Reusable {
+		n.grant.reuses = parked
+	}
 	for _, sub := range waiting {
 		sub.NoteBirth(n.grant.genesis.Group.Incarnation.Birth)
 	}
 	return nil
 }
 
-func askToJoin(env *hostenv.Env, s id.Structure, nonce [16]byte, hint *id.Node) (*grouppb.JoinResponse, error) {
+func askToJoin(env *hostenv.Env, s id.Structure, nonce [16]byte, parked *replica.Replica, hint *id.Node) (*grouppb.JoinResponse, error) {
 	resp := &grouppb.JoinResponse{}
 	level, _ := env.LevelOf(env.Node)
 	self, _ := env.LiveNode(env.Node)
 	req := &grouppb.JoinRequest{Structure: s[:], Node: env.Node[:], Nonce: nonce[:], Level: uint32(level), DataCenter: self.DataCenter}
+	if parked != nil {
+		req.Parked = parked.DescribeParked()
+	}
 	return resp, env.AskLeader(s, hint, wire.MethodJoin, req, resp)
 }
 
@@ -242,7 +251,7 @@ func (n *joiner) renewGrant(h *Host) (stop func()) {
 	}
 	h.env.Spawn(func() {
 		for ; due || h.env.Sleep(ctx, replica.GrantRenewal) == nil; due = false {
-			if _, err := askToJoin(h.env, structure, nonce, &hint); err != nil {
+			if _, err := askToJoin(h.env, structure, nonce, nil, &hint); err != nil {
 				h.env.Logger.Debug("the group has not heard that a snapshot is still on its way", "structure", structure.String(), "error", err)
 			}
 		}

@@ -70,6 +70,10 @@ func (o *offlineReplicas) MarkOffline(g *replica.Replica, again bool) {
 	}
 	o.host.mu.Lock()
 	defer o.host.mu.Unlock()
+	o.markLocked(g, phase)
+}
+
+func (o *offlineReplicas) markLocked(g *replica.Replica, phase offlinePhase) {
 	lazymap.Put(&o.phases, g, phase)
 }
 

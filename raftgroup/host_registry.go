@@ -123,13 +123,13 @@ func (reg *registry) duplicateLocked(g *replica.Replica) (other *replica.Replica
 }
 
 // runsAgain finds the replica that uses the log of one that was retired: the same
-// one, which has started again since. Nil: there is none. A replica that was rebuilt is not the same one:
-// a late notice that the old incarnation has removed it must not erase the new one.
+// one, which has started again since. Nil: there is none. A replica that was rebuilt or unparked is not the same one:
+// a late notice of the old one's removal must not erase the new one.
 func (reg *registry) runsAgain(g *replica.Replica) *replica.Replica {
 	reg.host.mu.Lock()
 	defer reg.host.mu.Unlock()
 	for _, o := range reg.replicasLocked() {
-		if o.LocalID() == g.LocalID() && o != g && o.Key() == g.Key() {
+		if isSame := o.Key() == g.Key() && o.ID() == g.ID(); isSame && o.LocalID() == g.LocalID() && o != g {
 			return o
 		}
 	}

@@ -131,7 +131,7 @@ func (h *Host) isVacant() bool {
 		return false
 	}
 	// A disk that takes no writes cannot forget them; the groups have.
-	return len(h.offline.phases) == 0 || h.env.Log.Health() != nil
+	return len(h.offline.phases)+len(h.parked.byStructure) == 0 || h.env.Log.Health() != nil
 }
 
 // askWaits asks the leaders of a few of the replicas here, in turn, what they wait

@@ -38,7 +38,7 @@ func DecodeReplica(meta []byte) (ReplicaRecord, error) {
 		return ReplicaRecord{}, err
 	}
 	r := ReplicaRecord{
-		Version: m.Version, Group: genesis.Group, Replica: id.Replica(m.Replica), Phase: phaseName(m.Phase),
+		Version: m.Version, Group: genesis.Group, Replica: id.Replica(m.Replica), Phase: phaseName(&m),
 		First: genesis.Members, Options: genesis.Options, Created: time.Unix(0, m.Created),
 	}
 	if m.Phase == grouppb.Replica_SUPERSEDED && m.Quarantine != nil {

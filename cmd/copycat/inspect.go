@@ -61,6 +61,9 @@ func printGroup(out *display.Printer, g operator.Group) {
 	if g.Phase == raftgroup.PhaseSuperseded {
 		out.Line("  superseded: the group was recovered from another replica; this one is not used, and stays until copycat purge removes it")
 	}
+	if g.Phase == raftgroup.PhaseParked {
+		out.Line("  parked: its group has removed it; it is no copy, and the running node erases it unless it joins the group again soon")
+	}
 	if g.Quarantined != "" {
 		out.Line("  QUARANTINED: %s; it is not used, and stays until copycat purge removes it", g.Quarantined)
 	}

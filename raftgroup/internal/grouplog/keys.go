@@ -38,6 +38,11 @@ func (e *Encryption) Awaits(r id.Replica) bool {
 	return e != nil && len(e.Keys) > 1 && !slices.Contains(e.released, r)
 }
 
+// IsRotatedAfter reports whether data from an index has an old key that the state still lists. e may be nil.
+func (e *Encryption) IsRotatedAfter(index uint64) bool {
+	return e != nil && len(e.Keys) > 1 && index < e.Active().Since
+}
+
 // Verify returns a *api.KeyError unless a keyring has all keys for reading on from an index.
 func (e *Encryption) Verify(ring *api.Keyring, from uint64) error {
 	for _, k := range slices.Backward(e.Keys) {
@@ -110,8 +115,7 @@ func (s *State) forgetOldKeys() {
 
 // IsRotationPending reports whether the newest snapshot, or else the base, still has an old key.
 func (s *State) IsRotationPending() bool {
-	e := s.Encryption
-	return e != nil && len(e.Keys) > 1 && s.Announced.Ref.Index < e.Active().Since
+	return s.Encryption.IsRotatedAfter(s.Announced.Ref.Index)
 }
 
 // fitsKey reports whether a batch is encrypted as the state requires. One of only voids has nothing to hide.

@@ -172,11 +172,15 @@ func TestUnhealthyWhileJoiningAgain(t *testing.T) {
 		c.Wrap = func(n *rig.Node) rig.Handler { return noStreams{n.Host, &off} }
 		s := c.Born(rig.Structure(1), 3, api.Options{SnapshotEntries: 10})
 		n, group := c.Nodes[3], func() api.GroupStatus { return c.Nodes[0].Host.Groups()[0] }
-		subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s}).propose("x", 20)
+		home := subscribe(t, c.Nodes[0], api.SubscriptionConfig{Structure: s})
+		home.propose("x", 20)
 		j := subscribe(t, n, api.SubscriptionConfig{Structure: s, Join: true})
 		c.Wait(time.Minute, "commits", func() bool { return j.count() == 20 && group().Snapshot.Index > 0 && len(group().Learners) == 1 })
 		n.Stop()
 		c.Wait(5*time.Minute, "its removal", func() bool { return len(group().Learners) == 0 })
+		home.propose("y", 1)
+		c.Wait(time.Minute, "a commit", func() bool { return home.count() == 21 })
+		takeSnapshotOn(t, c.Nodes[0], s, true)
 		off.Store(true)
 		n.Start()
 		j = subscribe(t, n, api.SubscriptionConfig{Structure: s, Join: true})
@@ -184,7 +188,7 @@ func TestUnhealthyWhileJoiningAgain(t *testing.T) {
 			t.Errorf("without a replica: %q", why)
 		}
 		off.Store(false)
-		if why := lacks(t, n, 5*time.Minute); why != "" || j.count() != 20 {
+		if why := lacks(t, n, 5*time.Minute); why != "" || j.count() != 21 {
 			t.Errorf("with %d changes: %q", j.count(), why)
 		}
 	})

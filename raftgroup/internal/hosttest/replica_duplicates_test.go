@@ -34,7 +34,7 @@ func TestTwoReplicasOnANode(t *testing.T) {
 		first.propose("a", 10)
 		c.Wait(time.Minute, "ten", func() bool { return first.count() == 10 })
 		faulty.refuseSome(func(u wal.Update) error {
-			if u.Remove {
+			if removesOrParks(u) {
 				return errors.New("a test keeps the log")
 			}
 			return nil

@@ -45,7 +45,7 @@ func TestRemovalWaitsForRoom(t *testing.T) {
 		c.Wait(2*time.Minute, "a voter in its place", func() bool { return onlyOn(c, s, c.Nodes[0], c.Nodes[1], c.Nodes[3]) })
 
 		full := func(u wal.Update) error {
-			if u.Remove {
+			if removesOrParks(u) {
 				return wal.ErrDiskFull
 			}
 			return nil
@@ -201,6 +201,7 @@ func TestRemovalFailsHalfway(t *testing.T) {
 		})
 		c.Partition(rest, []*rig.Node{n})
 		c.Wait(2*time.Minute, "a voter in its place", func() bool { return onlyOn(c, s, rest...) })
+		takeSnapshotOn(t, c.Nodes[0], s, true)
 		first.propose("b", 10)
 		c.Partition(c.Nodes)
 		c.Wait(10*time.Minute, "the others' changes", func() bool { return j.count() == 20 })

@@ -39,11 +39,15 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 		return
 	}
 	g.leader.admission.noteSite(ask.Node, ask.Request.DataCenter, g.now)
-	if !g.state.HasIntent(ask.Node, nonce) && g.leader.awaitsSeed(g, ask.Node) {
+	reuses := g.mayReuse(ask.Request.Parked)
+	if !reuses && !g.state.HasIntent(ask.Node, nonce) && g.leader.awaitsSeed(g, ask.Node) {
 		reply(nil, fmt.Errorf("group %s: %w: a snapshot for the new replica is being produced", g.key, api.ErrBusy))
 		return
 	}
 	seed := g.oldestSeed(ask.Node)
+	if reuses {
+		seed = min(seed, ask.Request.Parked.Snapshot)
+	}
 	intent := &grouppb.ReplicaIntent{Nonce: nonce[:], Node: ask.Node[:], Seed: seed, Level: ask.Request.Level}
 	g.records.awaitRecord(g, nonce, func() error { return g.proposeRecord(grouplog.KindReplicaIntent, intent) }, func(o grouplog.Outcome, err error) {
 		if err == nil && !o.OK {
@@ -57,6 +61,7 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 			return
 		}
 		resp := &grouppb.JoinResponse{Genesis: wire.EncodeGenesis(g.genesis), Replica: uint64(o.Intent), Members: grouplog.EncodeMembers(g.state.Members)}
+		resp.Reusable = g.mayReuse(ask.Request.Parked) // as of the intent, which may follow a rotation
 		if g.snaps.Held().Index != 0 {
 			resp.Snapshot, resp.Term = grouplog.EncodeRef(g.snaps.Held()), g.rn.term()
 			resp.Joiners = grouplog.EncodeMembers(g.state.EarlierJoiners(o.Intent, g.snaps.Held().Index))

@@ -41,6 +41,10 @@ func (h *Runtime) openRepaired(st wal.GroupState, entries *repairedEntries) (*Re
 		return nil, nil
 	}
 	g := h.newGroup(st.Group, meta, genesis)
+	if meta.Parked {
+		h.registry.KeepParked(g)
+		return nil, nil
+	}
 	if entries != nil {
 		entries.mu.Lock()
 		g.store.repaired.entries, g.store.repaired.bytes = maps.Clone(entries.entries), entries.bytes // deliveries may still read there

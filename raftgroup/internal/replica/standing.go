@@ -117,18 +117,22 @@ func (l *leaderContact) askStanding(g *Replica) {
 		d, members = g.guard.Dispute(), append(members, g.guard.Dispute().Node)
 		req.LostIndex, req.LostTerm = g.guard.HasLostUpTo(g.now), d.Term
 	}
-	g.host.askStanding(g, req, d, members)
+	remove := g.host.registry.Remove
+	if g.isWorthParking() {
+		remove = g.host.registry.Park
+	}
+	g.host.askStanding(g, req, d, members, remove)
 }
 
 // CheckStopped is CheckStanding for a replica whose steps do not run raft. members may know its leader.
 func (h *Runtime) CheckStopped(g *Replica, members []id.Node) {
-	h.askStanding(g, replicaRequest(&g.key, g.self), history.Dispute{}, members)
+	h.askStanding(g, replicaRequest(&g.key, g.self), history.Dispute{}, members, h.registry.Remove)
 }
 
-// askStanding asks the group's leader what became of this replica, and removes
-// it, with its files, if that has confirmed with a majority that it was removed. One that
+// askStanding asks the group's leader what became of this replica, and calls
+// remove if that has confirmed with a majority that it was removed. One that
 // was never made a member becomes one. One that contradicts the group is quarantined instead.
-func (h *Runtime) askStanding(g *Replica, req *grouppb.ReplicaRequest, d history.Dispute, members []id.Node) {
+func (h *Runtime) askStanding(g *Replica, req *grouppb.ReplicaRequest, d history.Dispute, members []id.Node, remove func(*Replica) (bool, error)) {
 	h.Jobs.Questions.AddAlone(askedStanding{g}, func() {
 		req.Release = h.Leaving.Load()
 		hint := g.Status().LeaderNode
@@ -155,8 +159,8 @@ func (h *Runtime) askStanding(g *Replica, req *grouppb.ReplicaRequest, d history
 			g.Post(leaveExplained{resp.Waits})
 			return
 		}
-		g.log.Info("this replica was removed from its group while it was away; removing what it left here", "told by", hint.String())
-		removed, err := h.registry.Remove(g)
+		g.log.Info("this replica was removed from its group", "told by", hint.String())
+		removed, err := remove(g)
 		if err != nil {
 			g.log.Error("something of a removed replica is left on this node", "error", err)
 		}
@@ -176,6 +180,10 @@ type Standing struct {
 // serve answers what a replica is to the group, from a state that a
 // majority has confirmed to be the newest.
 func (ask Standing) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
+	if ask.Request.Parked {
+		reply(g.serveParked(ask.Request))
+		return
+	}
 	g.reads.confirm(g, func(err error) {
 		if err != nil {
 			reply(nil, err)
