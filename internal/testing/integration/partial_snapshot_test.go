@@ -166,6 +166,19 @@ type sizedStream struct{ statelessMachine }
 
 func (sizedStream) StateSize() int64 { return 0 }
 
+func TestSnapshotFollowsSoonOnceARefusedStateHasChanged(t *testing.T) {
+	t.Parallel()
+	simulateCounting(t, 1, 50, func(c countingCluster) {
+		service := c.subscribe(0, new(countingReader))
+		service.write(60, 0)
+		if time.Sleep(20 * time.Minute); c.whyNotCompacted(0) == "" {
+			c.t.Fatal("the unchanged state has not been refused")
+		}
+		service.write(60, 1)
+		c.awaitSnapshotOf(60, 5*time.Second)
+	})
+}
+
 func TestDeclaredStreamIsCompacted(t *testing.T) {
 	t.Parallel()
 	for name, subscribe := range map[string]func(countingCluster){

@@ -401,6 +401,15 @@ func (s *State) StoredBytes() int64 { return s.Announced.Ref.Size + int64(s.logg
 // ChangedSinceRequest reports whether a change was committed after the pending snapshot request.
 func (s *State) ChangedSinceRequest() bool { return s.Request != nil && s.Commits > s.Request.commits }
 
+// HasOutgrownRequest reports whether the changes after the pending snapshot request would make a snapshot due by
+// themselves, and are at least a quarter of those between the last snapshot and the request.
+func (s *State) HasOutgrownRequest() bool {
+	r := s.Request
+	manyCommits := s.Commits-r.commits >= max(s.Options.SnapshotEntries, (r.commits-s.Announced.Ref.Commits)/4)
+	manyBytes := s.bytes-r.bytes >= max(s.Options.SnapshotBytes, (r.bytes-s.Announced.bytes)/4)
+	return manyCommits || manyBytes
+}
+
 // applyDeleted ends the structure: nothing after it counts.
 func (s *State) applyDeleted(m *grouppb.Deleted, o *Outcome) {
 	copy(o.Nonce[:], m.Nonce)

@@ -44,3 +44,26 @@ func TestProducerThatIsCutOffIsPassedOver(t *testing.T) {
 		})
 	})
 }
+
+func TestProducerThatHasJustDiedIsPassedOver(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const due = 10
+		c := rig.New(t, 3, 1)
+		leader, dying := c.Nodes[0], c.Nodes[1]
+		s := c.Born(rig.Structure(9), 3, api.Options{SnapshotEntries: due})
+		first := subscribe(t, dying, api.SubscriptionConfig{Structure: s})
+		first.propose("a", 1)
+		c.Wait(time.Minute, "the first session", func() bool { return first.count() == 1 && leads(leader, s) })
+		writer := subscribe(t, c.Nodes[2], api.SubscriptionConfig{Structure: s})
+		writer.propose("b", 1)
+		c.Wait(time.Minute, "the second session", func() bool { return writer.count() == 2 })
+
+		dying.Crash(c.Seed)
+		writer.propose("c", due)
+		c.Wait(10*time.Second, "a snapshot long before the producer's timeout", func() bool {
+			st, _ := leader.Host.GroupStatus(s)
+			return st.Snapshot.Commits >= due
+		})
+	})
+}

@@ -106,7 +106,12 @@ func (r *Requests) NextRound(f Facts, p Patience) time.Time {
 	if r.failed >= round.first {
 		pause = p.Retry // a disk has failed, as in IsOverdue
 	}
-	return round.began.Add(pause << min(round.attempt, maxBackoff))
+	pause <<= min(round.attempt, maxBackoff)
+	if f.State.HasOutgrownRequest() {
+		// The state has probably changed. The log grows by a factor between such rounds, which bounds the sum of the replays.
+		pause = min(pause, p.Timeout)
+	}
+	return round.began.Add(pause)
 }
 
 // MaySend reports whether the last request is old enough, and applied. The followers commit a request without this

@@ -59,6 +59,35 @@ func TestPauseDoublesForEachRound(t *testing.T) {
 	}
 }
 
+// A subscriber whose provider always fails replays the whole log in each round, so a longer log must grow by more.
+func TestGrowingLogShortensThePause(t *testing.T) {
+	s := newScript(t, "aaa", 1)
+	due := int(s.state().Options.SnapshotEntries)
+	for round, growth := range []int{due, 2 * due} {
+		began := s.now
+		s.beginAttempt(9 + uint32(round))
+		s.failRound()
+		s.writeEmptyChanges(growth - 1)
+		s.expectNextRound(began.Add(16 * time.Minute))
+		s.writeEmptyChanges(1)
+		s.expectNextRound(began.Add(30 * time.Second))
+		for range 7 {
+			s.writeEmptyChanges(due)
+		}
+	}
+}
+
+func TestLargeChangesShortenThePause(t *testing.T) {
+	s := newScript(t, "aaa", 1)
+	began, due := s.now, int(s.state().Options.SnapshotBytes)
+	s.beginAttempt(9)
+	s.failRound()
+	s.writeLog(due / 2)
+	s.expectNextRound(began.Add(16 * time.Minute))
+	s.writeLog(due)
+	s.expectNextRound(began.Add(30 * time.Second))
+}
+
 func TestFailedDiskShortensThePauseOfItsRound(t *testing.T) {
 	s := newScript(t, "aaa", 1)
 	began := s.now
