@@ -2,12 +2,25 @@ package wal
 
 import "go.etcd.io/raft/v3/raftpb"
 
+// shortage says which updates of a batch are refused for lack of space.
+type shortage uint8
+
+const (
+	noShortage   shortage = iota
+	belowReserve          // those with entries, unless they may use the reserve
+	exhausted             // all with entries
+)
+
+func (s shortage) refuses(u *Update) bool {
+	return len(u.Entries) > 0 && (s == exhausted || s == belowReserve && !u.UseReserve)
+}
+
 // admit validates one update and adds its frame to the batch.
-func (w *writer) admit(u *Update, size int, low bool) error {
+func (w *writer) admit(u *Update, size int, short shortage) error {
 	if size > maxFramePayload {
 		return groupError(ErrTooLarge, u.Group, "%d bytes", size)
 	}
-	if err := w.index.refusal(u, low); err != nil {
+	if err := w.index.refusal(u, short); err != nil {
 		return err
 	}
 	g, err := w.target(u)
@@ -50,7 +63,7 @@ func refusalOf(u *Update) refusal {
 
 // refusal refuses an update for lack of space, and what its group has
 // submitted behind a refused one: that was meant to follow it.
-func (x *index) refusal(u *Update, low bool) error {
+func (x *index) refusal(u *Update, short shortage) error {
 	x.mu.RLock()
 	first, waiting := x.refused[u.Group]
 	x.mu.RUnlock()
@@ -61,7 +74,7 @@ func (x *index) refusal(u *Update, low bool) error {
 	case waiting && first != refusalOf(u):
 		x.count.refused.Add(1)
 		return groupError(ErrDiskFull, u.Group, "an earlier update was refused and has not come again")
-	case low && len(u.Entries) > 0 && !u.UseReserve:
+	case short.refuses(u):
 		x.refuse(u)
 		return groupError(ErrDiskFull, u.Group, "%d entries refused: less than %d bytes are free in %s", len(u.Entries), x.opts.ReserveBytes, x.dir)
 	}

@@ -113,5 +113,16 @@ func (s *space) segmentLimit() int64 {
 	return s.opts.SegmentSize
 }
 
+// keptForRemovals is what a batch with entries, of a size, leaves in its segment while space is low. If no further
+// segment fits, a removal needs that space, and so does what other groups have in the segments that it frees.
+// Small batches get further, because they may commit a deletion.
+func (s *space) keptForRemovals(size int64) int64 {
+	least := s.littleBytes() / 16
+	if mayBeLast := int64(s.free.Load()) < 2*s.lowSegmentSize(); mayBeLast && size > least {
+		return s.littleBytes()
+	}
+	return least
+}
+
 // lowSegmentSize is large enough that a full segment does not count as mostlyFree, or its entries would move forever.
 func (e *env) lowSegmentSize() int64 { return 4 * e.littleBytes() }

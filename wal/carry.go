@@ -1,6 +1,9 @@
 package wal
 
-import "slices"
+import (
+	"errors"
+	"slices"
+)
 
 // carry writes the state frames of the jobs' groups, with the new manifest
 // and the entries of the victim that stay in the hot tier.
@@ -21,7 +24,7 @@ func (w *writer) carry(jobs []moveJob) error {
 	if len(frames) == 0 {
 		return nil
 	}
-	if err := w.beginLocked(size); err != nil {
+	if err := w.beginCarryLocked(size); err != nil {
 		for i := range jobs {
 			w.index.giveUp(&jobs[i])
 		}
@@ -43,6 +46,20 @@ func (w *writer) carry(jobs []moveJob) error {
 	w.count.carried.Add(uint64(len(frames)))
 	w.run.wake() // to seal
 	return nil
+}
+
+// beginCarryLocked is beginLocked for a step of a carry. While segments are small for lack of space, a new one holds
+// all that is left of the oldest one. Otherwise the unused end of each could take more than the carry frees.
+func (w *writer) beginCarryLocked(size int) error {
+	if need, fits := w.needLocked(size); !fits && w.space.segmentLimit() < w.opts.SegmentSize {
+		w.index.mu.RLock()
+		rest := min(w.index.order[0].liveBytes+2*w.littleBytes(), int64(w.space.free.Load()))
+		w.index.mu.RUnlock()
+		if err := w.startSegmentLocked(max(rest, w.nextSizeLocked(need)), need); err != nil && !errors.Is(err, ErrDiskFull) {
+			return err
+		}
+	}
+	return w.beginLocked(size)
 }
 
 // stateFrame is a state frame to be written.

@@ -153,6 +153,7 @@
 // removals and updates with UseReserve still go, and nothing more moves to the cold store, since a
 // full disk under Badger's memory maps kills the process. Deletions from it may take two thirds of the
 // reserve, and with next to no room it is neither opened nor closed.
+// Entries from the reserve leave the end of each segment to removals.
 // What is needed of the oldest segment moves to the newest one instead,
 // if enough of what the segments hold is dead (idle.go): one quiet group keeps no disk full.
 //

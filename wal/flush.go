@@ -123,17 +123,17 @@ func (w *writer) settle(s *submission, err error) {
 // flushTaken writes what was taken from the queue as one batch. Faults of
 // single updates go to their submissions.
 func (w *writer) flushTaken() error {
-	size := 0
-	for i := range w.taken {
-		if w.taken[i].size <= maxFramePayload {
-			size += w.taken[i].size
-		}
-	}
-	low := w.spaceWithoutSpares(size)
-	if low {
+	short := noShortage
+	if w.spaceWithoutSpares(w.spaceForTaken(short)) {
+		short = belowReserve
 		w.releaseBallast()
 	}
-	if err := w.beginLocked(size); err != nil {
+	err := w.beginLocked(w.spaceForTaken(short))
+	if short == belowReserve && errors.Is(err, ErrDiskFull) {
+		short = exhausted // a removal or a compaction must not fail with the entries of other groups
+		err = w.beginLocked(w.spaceForTaken(short))
+	}
+	if err != nil {
 		for i := range w.taken {
 			if u := w.taken[i].update; u != nil && errors.Is(err, ErrDiskFull) {
 				w.index.refuse(u)
@@ -146,7 +146,7 @@ func (w *writer) flushTaken() error {
 		if u == nil {
 			continue
 		}
-		if err := w.admit(u, w.taken[i].size, low); err != nil {
+		if err := w.admit(u, w.taken[i].size, short); err != nil {
 			w.taken[i].sub.err = cmp.Or(w.taken[i].sub.err, err)
 		}
 	}
@@ -156,12 +156,32 @@ func (w *writer) flushTaken() error {
 	return w.writeLocked(0)
 }
 
+// spaceForTaken returns the size of the taken updates that a shortage admits, and of what they must leave in their segment.
+func (w *writer) spaceForTaken(short shortage) (size int) {
+	hasEntries := false
+	for _, q := range w.taken {
+		if q.update != nil && q.size <= maxFramePayload && !short.refuses(q.update) {
+			size, hasEntries = size+q.size, hasEntries || len(q.update.Entries) > 0
+		}
+	}
+	if hasEntries && short != noShortage {
+		size += int(w.space.keptForRemovals(int64(size)))
+	}
+	return size
+}
+
+// needLocked returns the space that a batch of size bytes of frames takes, and whether the active segment has it.
+func (w *writer) needLocked(size int) (need int64, fits bool) {
+	// The second header is the segment's end. Recovery takes a small segment without room for it for a truncated one.
+	need = int64(2*batchHeaderSize + size + frameHeaderSize + 16 + batchAlign)
+	return need, w.active != nil && w.active.end+need <= w.active.size
+}
+
 // beginLocked starts a batch of at most size bytes of frames: in a new
 // segment if the active one has no room.
 func (w *writer) beginLocked(size int) error {
-	// The second header is the segment's end. Recovery takes a small segment without room for it for a truncated one.
-	need := int64(2*batchHeaderSize + size + frameHeaderSize + 16 + batchAlign)
-	if w.active == nil || w.active.end+need > w.active.size {
+	need, fits := w.needLocked(size)
+	if !fits {
 		if err := w.rollLocked(need); err != nil {
 			return err
 		}
