@@ -101,6 +101,7 @@ func (n *Node) backups() backup.Node {
 	return backup.Node{
 		Owner: n, Log: n.log, Host: n.host, Catalog: n.catalog, Groups: n.Groups(), Peers: &n.peers, Names: &n.names,
 		NonVoting: n.config.NonVoting, Final: n.upgrade.FinalLevel(), SpoolFS: n.stores.Files, SpoolDir: n.stores.Path,
+		DiskReserve:  n.stores.Log.Reserve(),
 		Reservations: &n.structures.Reservations, Reserve: n.reserveOnPeers,
 	}
 }

@@ -110,7 +110,8 @@ type adoption struct {
 
 // importFrom stores the selected structure and verifies the whole backup. The caller must call finish, also after an error.
 func (a *adoption) importFrom(ctx context.Context, from io.Reader, opt RestoreOptions) (Info, error) {
-	r, err := newReader(ctx, from, opt, &spool{fs: a.node.SpoolFS, dir: a.node.SpoolDir}, func(from io.Reader, p part) (api.ExportInfo, error) {
+	held := &spool{fs: a.node.SpoolFS, dir: a.node.SpoolDir, reserve: a.node.DiskReserve}
+	r, err := newReader(ctx, from, opt, held, func(from io.Reader, p part) (api.ExportInfo, error) {
 		return a.load(ctx, from, p)
 	})
 	if err != nil {

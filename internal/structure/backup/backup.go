@@ -36,8 +36,10 @@ type Node struct {
 	Names     *names.Registry
 	NonVoting bool
 	Final     uint32 // the cluster's final feature level
-	SpoolFS   vfs.FS
-	SpoolDir  string
+
+	SpoolFS     vfs.FS
+	SpoolDir    string
+	DiskReserve uint64
 
 	Reservations *reservation.Table
 	// Reserve gives a reservation.Request to the other live nodes, and waits briefly for their answers.

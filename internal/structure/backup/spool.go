@@ -3,6 +3,7 @@ package backup
 import (
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"path"
 
@@ -11,8 +12,9 @@ import (
 
 // spool is a temporary file for sections that cannot be stored until a later one has been read.
 type spool struct {
-	fs  vfs.FS
-	dir string
+	fs      vfs.FS
+	dir     string
+	reserve uint64 // free space that the file leaves to a running node
 
 	file vfs.File // nil until the first write
 	name string   // empty if the open file could be unlinked
@@ -20,6 +22,9 @@ type spool struct {
 }
 
 func (s *spool) Write(p []byte) (int, error) {
+	if free, err := s.fs.Free(s.dir); err == nil && free < s.reserve+uint64(len(p)) {
+		return 0, fmt.Errorf("%w: %d bytes are free in %s, and %d are kept in reserve", vfs.ErrNoSpace, free, s.dir, s.reserve)
+	}
 	if s.file == nil {
 		name := path.Join(s.dir, "restore-"+rand.Text()+".tmp")
 		file, err := s.fs.Create(name)
