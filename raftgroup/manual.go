@@ -96,3 +96,7 @@ func (h *Host) WhyAwake(s id.Structure) string {
 	}
 	return g.WhyAwake()
 }
+
+// CheckRaft returns the result of the linked Raft's self-test, which the process's first host runs otherwise.
+// The self-test draws election timeouts from crypto/rand, so a simulation calls CheckRaft before it seeds that.
+func CheckRaft() error { return replica.CheckRaft() }

@@ -239,6 +239,9 @@ func (sw *sweeper) lookAtAll(st *sweepState, now time.Time, waiting []id.Structu
 			st.settled, ended = false, append(ended, g)
 		case g.Leader == 0 || g.Leaderless:
 			alone = append(alone, g.Group)
+			if g.DiskFull { // it cannot receive its group's deletion, which may be meant to free this disk
+				st.askBy(g.Group, now.Add(sw.cfg.Patience/sweepsPerPatience))
+			}
 		case len(aside) > 0:
 			led[g.Group] = true
 		}
@@ -268,10 +271,15 @@ func (sw *sweeper) lookAtAll(st *sweepState, now time.Time, waiting []id.Structu
 
 // askAgainBy brings the questions about leaderless replicas forward, since this node was cut off from the catalog.
 func (st *sweepState) askAgainBy(when time.Time) {
-	for g, at := range st.alone {
-		if at.After(when) {
-			st.alone[g] = when
-		}
+	for g := range st.alone {
+		st.askBy(g, when)
+	}
+}
+
+// askBy has the next question about a leaderless replica asked at a time, or earlier.
+func (st *sweepState) askBy(g id.Group, when time.Time) {
+	if at, known := st.alone[g]; !known || at.After(when) {
+		st.alone[g] = when
 	}
 }
 

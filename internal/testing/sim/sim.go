@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/history/register"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/vfs"
+	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -101,6 +102,7 @@ var entropy sync.Mutex
 // there from the start. end gives the process's randomness back.
 func newSim(plan Plan, opt Options) (s *Sim, end func(), err error) {
 	entropy.Lock()
+	_ = raftgroup.CheckRaft() // it would take seeded randomness from the process's first run only
 	s = &Sim{
 		loop: newLoop(plan.Seed, plan.Salt), seed: plan.Seed, plan: plan, opt: opt, byID: make(map[id.Node]*node),
 		faults: make(map[string]int), flips: make(map[string]int), noticed: make(map[string]int), numbered: make(map[id.Group]uint16),

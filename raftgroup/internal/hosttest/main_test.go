@@ -4,6 +4,8 @@ import (
 	"flag"
 	"runtime/debug"
 	"testing"
+
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 func TestMain(m *testing.M) {
@@ -13,5 +15,6 @@ func TestMain(m *testing.M) {
 		debug.SetGCPercent(400)
 		debug.SetMemoryLimit(1 << 30)
 	}
+	_ = raftgroup.CheckRaft() // it would take seeded randomness from whichever test runs first
 	m.Run()
 }

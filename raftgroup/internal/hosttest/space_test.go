@@ -308,6 +308,47 @@ func TestOneFullDiskOfThree(t *testing.T) {
 	}
 }
 
+// The lagging replica stalls when its budget for the catch-up is spent, and takes the smaller snapshot instead.
+func TestPurgeReachesAReplicaThatLagsAmongFullDisks(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, s := reclaiming(t, 3, 3)
+		leader, lagging := leaderAndFollower(c)
+		for _, n := range c.Nodes {
+			n.FS.SetCapacity(64 << 20)
+		}
+		lagging.FS.SetCapacity(22 << 20)
+		p := openPile(t, leader, s)
+		p.growUntilFull(t)
+		time.Sleep(10 * time.Second)
+		p.shrink(t, 1)
+		awaitUse(c, pileStep)
+		openPile(t, lagging, s).grow(t, 1<<20)
+	})
+}
+
+// A quarter of the snapshot's size otherwise stays for lagging members, which may be more than the snapshot has freed.
+func TestNearlyFullDiskKeepsNoLogBeforeItsSnapshot(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, s := reclaiming(t, 1, 1)
+		n := c.Nodes[0]
+		p := openPile(t, n, s)
+		p.grow(t, 7<<20)
+		time.Sleep(time.Minute)
+		n.FS.SetCapacity(n.FS.Used() + 6<<20)
+		p.growUntilFull(t)
+		p.shrink(t, 16)
+		time.Sleep(time.Minute)
+		st := n.Log.Groups()[0]
+		if kept := st.LastIndex - st.Compacted.Index; n.Host.Groups()[0].Snapshot.Index == 0 || kept > 6 {
+			t.Errorf("%d entries are kept: %+v", kept, st)
+		}
+	})
+}
+
 func TestSoleVoterLeavesAFullDisk(t *testing.T) {
 	long.Medium(t)
 	t.Parallel()

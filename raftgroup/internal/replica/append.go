@@ -133,7 +133,7 @@ func (w *appender) submitAppends(g *Replica) {
 	for !g.health.IsStalled() && int(w.unanswered) < len(w.appends) {
 		if g.health.IsDiskFull() { // never in a released replica, whose RecordCommit runs outside a step
 			next := w.appends[w.unanswered]
-			g.health.Fund(&next.updates[0], next.size, g.now, g.snaps.Held().Index, g.host.borrow)
+			g.health.Fund(&next.updates[0], next.size, g.now, g.snaps.Held().Index, g.host.funds())
 		}
 		w.submitNext(g)
 	}

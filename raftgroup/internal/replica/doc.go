@@ -66,7 +66,7 @@ package replica
 // writes into the reserve in three cases:
 //
 //   - The live voters with space are no majority. Bound: all members hold back ordinary proposals. Placement moves the
-//     full voters if it can.
+//     full voters if it can. Entries that the others have committed already get 32 MiB per node, unless a voter is down.
 //   - A local caller waits for a session or for a proposal under UseDiskReserve. Bound: 32 MiB per node, until it has
 //     space again.
 //   - The leader holds a snapshot that is smaller than what the replica stores. Bound: the entries in flight, and the

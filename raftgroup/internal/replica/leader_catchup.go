@@ -41,9 +41,6 @@ func (r *sendReads) isSpent() bool { return r.closed || r.bytes >= maxSendReadBy
 // entriesToSend returns the entries for one of Raft's appends, or none.
 func (g *Replica) entriesToSend(lo, hi uint64) ([]*raftpb.Entry, error) {
 	sends := &g.store.sends
-	if sends.compacted && lo <= g.store.offer.GetMetadata().GetIndex() {
-		return nil, raft.ErrCompacted
-	}
 	if sends.isSpent() {
 		sends.withheld = true
 		return nil, nil

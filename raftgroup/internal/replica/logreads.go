@@ -1,6 +1,9 @@
 package replica
 
 import (
+	"log/slog"
+	"sync"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -9,12 +12,17 @@ import (
 )
 
 // A step reads the log from memory, and package logfetch brings the rest there. Until then Raft gets no entries. Its
-// Storage does not provide for that, so logfetch/raft_test.go pins what Raft does:
+// Storage does not provide for that, so CheckRaft tests what the linked Raft does:
 //
 //   - It sends an append without entries, or none. See leader_catchup.go.
 //   - A Ready has no committed entries, and HasReady stays true.
 //   - The scan before a campaign panics. So outside a Ready the step reads the disk itself. That is rare, because a
 //     replica does not campaign while it catches up.
+
+// CheckRaft runs logfetch.CheckRaft on the Raft in this program, once. After an error, every read gives Raft entries.
+var CheckRaft = sync.OnceValue(func() error {
+	return logfetch.CheckRaft(raft.NewRawNode, raftLogger{slog.New(slog.DiscardHandler)})
+})
 
 // raftLog is the log as Raft sees it.
 type raftLog struct {
@@ -24,6 +32,13 @@ type raftLog struct {
 
 // Entries recognizes a read for an append by its size limit.
 func (l raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
+	if maxSize == maxMessageBytes && l.sends.compacted && lo <= l.offer.GetMetadata().GetIndex() {
+		return nil, raft.ErrCompacted
+	}
+	if l.g.host.raftNeedsEntries {
+		entries, err := l.ReadEntries(lo, hi, maxSize)
+		return entries, raftError(err)
+	}
 	if maxSize == maxMessageBytes {
 		return l.g.entriesToSend(lo, hi)
 	}

@@ -151,7 +151,15 @@ func (g *Replica) trimNow() { g.store.trim, g.reclaim.trimAt = trimDue, g.now }
 // tailBytes is how much log is worth keeping before a snapshot of a size, for members that lag.
 func tailBytes(slack, snapshotSize int64) uint64 { return uint64(max(slack, snapshotSize/4)) }
 
-// trim drops the previous snapshot, and the log before the held one beyond tailBytes.
+// affordableTail is tailBytes, unless the disk is nearly full. A snapshot that has used the reserve must give it back.
+func (g *Replica) affordableTail(snapshotSize int64) uint64 {
+	if !g.onDisk().HasRoom(0) {
+		snapshotSize = 0
+	}
+	return tailBytes(slack(&g.host.Config, g.state), snapshotSize)
+}
+
+// trim drops the previous snapshot, and the log before the held one beyond affordableTail.
 func (r *reclaimer) trim(g *Replica) {
 	held := g.snaps.Held()
 	if g.store.trim = trimDone; held.Index == 0 {
@@ -163,7 +171,7 @@ func (r *reclaimer) trim(g *Replica) {
 		g.carryOut(g.snaps.DropPrevious())
 	}
 	first, err := g.store.FirstIndex()
-	want, serr := g.host.Log.TailStart(g.localID, held.Index, tailBytes(slack(&g.host.Config, g.state), held.Size))
+	want, serr := g.host.Log.TailStart(g.localID, held.Index, g.affordableTail(held.Size))
 	if err != nil || serr != nil {
 		return
 	}

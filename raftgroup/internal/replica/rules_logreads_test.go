@@ -109,6 +109,33 @@ func TestLeaderCommitsWhileItFetchesForAFollower(t *testing.T) {
 	s.expectOnlyFetches()
 }
 
+// All fetches hang, so only reads in the step can bring the entries. They exceed what Raft otherwise gets between two Readys.
+func TestStepReadsForARaftThatHasFailedTheSelfTest(t *testing.T) {
+	t.Parallel()
+	s := newDiskScene(t, layout{sites: "aaa"})
+	if s.replica(1).host.raftNeedsEntries {
+		t.Fatal(CheckRaft())
+	}
+	s.replica(1).host.raftNeedsEntries = true
+	state := s.leaveBehind(3, 12, oversizedChange/2)
+	s.holdFetches()
+	s.awaitState(time.Second, 3, state)
+	if s.stepReads == 0 || s.replica(1).store.sends.withheld {
+		t.Errorf("the leader has read %d times in its step, and withholds entries: %v", s.stepReads, s.replica(1).store.sends.withheld)
+	}
+
+	s.crash(2)
+	s.must(s.node(2).start())
+	s.t.Cleanup(s.replica(2).host.Stop)
+	s.replica(2).host.raftNeedsEntries = true
+	s.write(1, "new")
+	s.pass(2 * sceneTick)
+	if got, want := s.status(2).Applied, s.status(1).Applied; got != want {
+		t.Errorf("the restarted follower has applied up to %d of %d", got, want)
+	}
+	s.releaseFetches()
+}
+
 // The rest of a piece would wait in the node's pool for a round trip, and keep other groups from sending their probes.
 func TestProbeFetchesOnlyWhatItCarries(t *testing.T) {
 	t.Parallel()

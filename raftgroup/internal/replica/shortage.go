@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
+	"github.com/copycat-replication/copycat/raftgroup/internal/storagehealth"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -46,7 +47,7 @@ func (g *Replica) followShortage(ticked bool) {
 	if h.TakeNotice(g.now) {
 		g.sendDiskNotices()
 	}
-	h.Assess(g.state, g.host.LiveNodes, h.IsDiskFull() && slices.ContainsFunc(g.sessions.subs, (*Session).hasCaller))
+	h.Assess(g.state, g.host.LiveNodes, h.IsDiskFull() && slices.ContainsFunc(g.sessions.subs, (*Session).hasCaller), g.IsInternal())
 	if g.disk.unanswered == 0 && !g.disk.isOvertaking() && h.Resume(g.now, g.snaps.Held().Index, g.fundAppends) {
 		g.statusDirty = true
 		g.disk.submitAppends(g)
@@ -60,7 +61,7 @@ func (g *Replica) followShortage(ticked bool) {
 // fundAppends reports whether all pending appends may use the reserve. The log store must have none of them.
 func (g *Replica) fundAppends() bool {
 	for _, a := range g.disk.appends {
-		if !g.health.Fund(&a.updates[0], a.size, g.now, g.snaps.Held().Index, g.host.borrow) {
+		if !g.health.Fund(&a.updates[0], a.size, g.now, g.snaps.Held().Index, g.host.funds()) {
 			return false
 		}
 	}
@@ -154,18 +155,11 @@ func (h snapshotHint) handle(g *Replica) {
 func (h *Runtime) watchDisk() {
 	full := errors.Is(h.Log.LastHealth(), wal.ErrDiskFull)
 	if h.DiskFull.Store(full); !full {
-		h.borrowed.Store(0)
+		h.borrowed.Reset()
 	}
 }
 
-// callersShare is the part of the reserve that a node spends on its callers until it has space again.
-const callersShare = 6
-
-// borrow takes bytes from the node's budget for callers, unless that is used up.
-func (h *Runtime) borrow(n int64) bool {
-	if h.borrowed.Load()+n > int64(h.Log.Reserve()/callersShare) {
-		return false
-	}
-	h.borrowed.Add(n)
-	return true
+// funds returns the node's budget for writes into the reserve.
+func (h *Runtime) funds() storagehealth.Funds {
+	return storagehealth.Funds{Budget: &h.borrowed, Reserve: h.Log.Reserve()}
 }

@@ -5,6 +5,8 @@
 //
 //   - The voters that have space are no majority. All replicas then hold back their ordinary proposals, which
 //     bounds what is written. Replicas with a full disk send notices, so each member can tell this by itself.
+//     A replica that has stalled earlier may lack far more than the reserve holds, so its catch-up has a budget,
+//     unless the group needs it for a majority.
 //   - A caller on this node waits for the group. Ordinary proposals wait before they get this far (see
 //     subscription.awaitSpace). The entries of other nodes come along, so the node has a budget for this case.
 //   - The leader has a snapshot that is smaller than what this replica stores.
@@ -47,6 +49,7 @@ type shortage struct {
 	others     map[id.Replica]time.Time // when each has last said so of its disk
 	noticeAt   time.Time
 	hasCallers bool
+	isNeeded   bool      // the group may commit nothing until this replica has caught up
 	retryAt    time.Time // after the reserve itself has run out
 
 	smaller      uint64 // index of the leader's snapshot that would free space here
@@ -54,8 +57,32 @@ type shortage struct {
 	credit       int64 // bytes that may be appended to get to it
 }
 
-// Borrow takes bytes from the node's budget for callers, and reports whether it had them.
-type Borrow func(bytes int64) bool
+// budgetShare is the part of the reserve that a node spends on each purpose of its Budget.
+const budgetShare = 6
+
+// Budget counts what a node's replicas have taken from the reserve since its disk has filled. It is safe for concurrent use.
+type Budget struct{ callers, catchUp atomic.Int64 }
+
+// Reset follows the return of disk space.
+func (b *Budget) Reset() {
+	b.callers.Store(0)
+	b.catchUp.Store(0)
+}
+
+// Funds are a node's Budget, and the size of its reserve.
+type Funds struct {
+	*Budget
+	Reserve uint64
+}
+
+// borrow takes bytes for a purpose, unless its share is used up.
+func (f Funds) borrow(spent *atomic.Int64, bytes int64) bool {
+	if spent.Load()+bytes > int64(f.Reserve/budgetShare) {
+		return false
+	}
+	spent.Add(bytes)
+	return true
+}
 
 // Fail records that the replica has stopped permanently.
 func (h *State) Fail(err error) { h.failure = err }
@@ -169,11 +196,13 @@ func (h *State) TakeNotice(now time.Time) (due bool) {
 	return due
 }
 
-// Assess records the reasons to use the reserve: a full quorum, and callers on this node.
-func (h *State) Assess(st *grouplog.State, live func() []api.Node, hasCallers bool) {
+// Assess records the reasons to use the reserve: a full quorum, and callers on this node. The catalog's log is short,
+// and every deletion needs it, so its catch-up has no budget.
+func (h *State) Assess(st *grouplog.State, live func() []api.Node, hasCallers, isCatalog bool) {
 	s := h.shortage
 	h.quorumFull.Store(s.lacksMajority(st.Conf.GetVoters(), st.Members, live) || s.lacksMajority(st.Conf.GetVotersOutgoing(), st.Members, live))
 	s.hasCallers = hasCallers
+	s.isNeeded = h.IsQuorumFull() && (isCatalog || s.standsInForAVoter(st, live()))
 }
 
 // Resume ends a stall if the disk has space again, or the reserve takes all appends. held is the index of the
@@ -194,17 +223,24 @@ func (h *State) Resume(now time.Time, held uint64, fundAll func() bool) bool {
 
 // Fund lets an append use the reserve if there is a reason and a budget, and reports whether it can be written.
 // It needs IsDiskFull, and the log store must not have the append.
-func (h *State) Fund(u *wal.Update, size int64, now time.Time, held uint64, borrow Borrow) bool {
+func (h *State) Fund(u *wal.Update, size int64, now time.Time, held uint64, funds Funds) bool {
 	switch s := h.shortage; {
 	case u.UseReserve:
-	case len(u.Entries) == 0 || h.IsQuorumFull():
+	case len(u.Entries) == 0, s.isNeeded:
+		u.UseReserve = true
+	case h.IsQuorumFull() && (!isCatchUp(u) || funds.borrow(&funds.catchUp, size)):
 		u.UseReserve = true
 	case s.seeksSmaller(now, held) && size <= s.credit:
 		u.UseReserve, s.credit = true, s.credit-size
 	case s.hasCallers:
-		u.UseReserve = borrow(size)
+		u.UseReserve = funds.borrow(&funds.callers, size)
 	}
 	return u.UseReserve
+}
+
+// isCatchUp reports whether the group has committed an update's entries without this replica.
+func isCatchUp(u *wal.Update) bool {
+	return u.HardState.GetCommit() >= u.Entries[len(u.Entries)-1].GetIndex()
 }
 
 // SeekSmaller allows credit bytes of the reserve for reaching the leader's snapshot at an index. It needs IsDiskFull.
@@ -258,6 +294,16 @@ func (s *shortage) lacksMajority(voters []uint64, members map[id.Replica]id.Node
 		return !isFull(r) && slices.ContainsFunc(live(), func(n api.Node) bool { return n.ID == members[id.Replica(r)] })
 	}
 	return slices.ContainsFunc(voters, isFull) && !majority.Among(voters, isHealthy)
+}
+
+// standsInForAVoter reports whether this replica votes, and another voter is down. Otherwise the majority that has
+// committed without this replica can go on without it.
+func (s *shortage) standsInForAVoter(st *grouplog.State, live []api.Node) bool {
+	isDown := func(r uint64) bool {
+		return !slices.ContainsFunc(live, func(n api.Node) bool { return n.ID == st.Members[id.Replica(r)] })
+	}
+	voters := slices.Concat(st.Conf.GetVoters(), st.Conf.GetVotersOutgoing())
+	return slices.Contains(voters, uint64(s.self)) && slices.ContainsFunc(voters, isDown)
 }
 
 func (s *shortage) seeksSmaller(now time.Time, held uint64) bool {
