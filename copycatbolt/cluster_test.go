@@ -397,8 +397,10 @@ func runUnderFaults(t *testing.T, c *copycattest.Simulation, seed uint64) {
 	var confirmed sync.Map
 	c.InjectFaults(seed, time.Minute, func(ctx context.Context, node int, cc copycat.CopyCat) {
 		db, err := Open(ctx, cc, testName, paths[node], applyOp, WithImport())
-		if errors.Is(err, copycat.ErrExistingData) || errors.Is(err, copycat.ErrForeignPosition) || errors.Is(err, ErrCorrupt) {
-			t.Errorf("node %d: %v", node, err)
+		for _, aboutTheFile := range []error{copycat.ErrExistingData, copycat.ErrForeignPosition, ErrCorrupt, ErrLocked} {
+			if errors.Is(err, aboutTheFile) {
+				t.Errorf("node %d: %v", node, err)
+			}
 		}
 		if err != nil {
 			return

@@ -147,7 +147,7 @@ func (db *DB[C, R]) withSubscription(ctx context.Context, call func(*copycat.Sub
 // to copycat.AtLeast there.
 func (db *DB[C, R]) Position() copycat.Position { return db.replica.subscription.Load().Position() }
 
-// Close ends the subscription, waits for the running calls of View, and closes the file. Call it before the node's Shutdown,
+// Close ends the subscription, waits for a running snapshot and calls of View, and closes the file. Call it before the node's Shutdown,
 // or afterwards to release the file. If ctx ends first, the file is closed in the background. Close may be called again.
 func (db *DB[C, R]) Close(ctx context.Context) error {
 	return errors.Join(db.keeper.Close(ctx), db.replica.store.close(ctx))

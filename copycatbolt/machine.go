@@ -2,6 +2,7 @@ package copycatbolt
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -150,16 +151,23 @@ func (m *machine) Capture() (func(io.Writer) error, error) {
 		m.store.release(f)
 		return nil, err
 	}
+	finish := func() {
+		_ = tx.Rollback() // it fails only if it is repeated
+		m.store.release(f)
+	}
+	keep := context.AfterFunc(m.store.life, finish) // a snapshot that has not begun does not keep the file locked
 	return func(w io.Writer) error {
-		defer m.store.release(f)
-		err := catchCorruption(func() error {
+		if !keep() {
+			return copycat.ErrClosed
+		}
+		defer finish()
+		return catchCorruption(func() error {
 			stored, err := metaOfWholeEntry(tx)
 			if err != nil {
 				return err
 			}
 			return writeSnapshot(w, stored.Origin, tx)
 		})
-		return errors.Join(err, tx.Rollback())
 	}, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,10 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if runtime.GOOS == "windows" {
+		fmt.Println("skipped: copycatbolt does not run on Windows")
+		return
+	}
 	if spec := os.Getenv(childVariable); spec != "" {
 		fmt.Fprintln(os.Stderr, runChild(spec))
 		os.Exit(1)

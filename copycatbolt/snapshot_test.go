@@ -8,12 +8,17 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 // loneMachine is a state machine without a cluster.
@@ -109,6 +114,7 @@ func TestDigestCoversSequences(t *testing.T) {
 }
 
 func TestLargeRestoreTakesSeveralTransactions(t *testing.T) {
+	long.Medium(t)
 	path := tempPath(t)
 	plainUpdate(t, path, &bolt.Options{NoSync: true}, func(tx *bolt.Tx) error {
 		outer, err := tx.CreateBucket([]byte("outer"))
@@ -183,6 +189,46 @@ func TestReadersAndSnapshotsHoldUpNothing(t *testing.T) {
 		}
 		return tx.CopyFile(path+".copy", 0o600)
 	}))
+}
+
+func TestCloseGivesUpASnapshotThatHasNotBegun(t *testing.T) {
+	m := loneMachine(t, tempPath(t))
+	m.mustApply(t, 1, op{Key: "a", Value: "1"})
+	write, err := m.Capture()
+	check(t, err)
+	check(t, m.store.close(within(t, time.Minute)))
+	wantError(t, write(io.Discard), copycat.ErrClosed)
+}
+
+func TestConcurrentReadersSeeAWholeDatabase(t *testing.T) {
+	snapshots := [][]byte{
+		snapshotOfFile(t, plainFile(t, op{Key: "a", Value: "1"}, op{Key: "b", Value: "1"})),
+		snapshotOfFile(t, plainFile(t, op{Key: "c", Value: "2"})),
+	}
+	m := loneMachine(t, tempPath(t))
+	check(t, m.Restore(bytes.NewReader(snapshots[0])))
+	var done atomic.Bool
+	var reading sync.WaitGroup
+	defer reading.Wait()
+	defer done.Store(true)
+	for range 2 {
+		reading.Go(func() {
+			for ; !done.Load(); runtime.Gosched() {
+				var content string
+				err := m.store.read(func(tx *bolt.Tx) error {
+					content = dump(tx)
+					return nil
+				})
+				if isWhole := content == "items#2{a=1 b=1}" || content == "items#1{c=2}"; err != nil || !isWhole {
+					t.Errorf("a reader sees %q: %v", content, err)
+					return
+				}
+			}
+		})
+	}
+	for i := range 6 {
+		check(t, m.Restore(bytes.NewReader(snapshots[(i+1)%2])))
+	}
 }
 
 func TestRestoreKeepsALinkAndThePermissions(t *testing.T) {

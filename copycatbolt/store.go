@@ -23,6 +23,8 @@ const (
 // neither waits for readers nor makes them wait.
 type store struct {
 	path   string
+	life   context.Context // ends when close is called
+	end    context.CancelFunc
 	closed chan struct{} // when no file is open any more
 
 	mu        sync.Mutex
@@ -47,7 +49,8 @@ func openStore(path string) (*store, error) {
 		return nil, errors.Join(err, f.Close())
 	}
 	f.users = 1
-	return &store{path: path, closed: make(chan struct{}), current: f, openFiles: 1}, nil
+	life, end := context.WithCancel(context.Background())
+	return &store{path: path, life: life, end: end, closed: make(chan struct{}), current: f, openFiles: 1}, nil
 }
 
 func removeIfPresent(path string) error {
@@ -164,6 +167,7 @@ func (s *store) syncDirectory() error {
 
 // close refuses new users, and waits for the others until ctx ends.
 func (s *store) close(ctx context.Context) error {
+	s.end()
 	s.mu.Lock()
 	f := s.current
 	s.current = nil

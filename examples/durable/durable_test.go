@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -19,6 +20,9 @@ func TestMain(m *testing.M) {
 }
 
 func TestEachRunContinuesTheJournal(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("copycatbolt does not run on Windows")
+	}
 	program, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
