@@ -76,16 +76,30 @@ func (w *writer) run(ctx context.Context) error {
 			return err
 		}
 		if w.wrote || w.paused != nil {
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
-			}
+			w.awaitTurn(ctx, tick.C)
 		}
 	}
 	if w.wrote && !w.node.Closed() {
 		w.stop()
 	}
 	return nil
+}
+
+// awaitTurn waits for the next tick, or until a Compact asks for a round. A Compact needs two: the first archives the
+// log, and the poll of the second moves the pins.
+func (w *writer) awaitTurn(ctx context.Context, tick <-chan time.Time) {
+	var hurried <-chan struct{}
+	for rested := time.After(archiving.HurriedInterval); ; {
+		select {
+		case <-rested:
+			hurried = w.candidate.Hurried()
+			continue
+		case <-hurried:
+		case <-tick:
+		case <-ctx.Done():
+		}
+		return
+	}
 }
 
 // round polls the cluster, and writes what has changed. The first call only loads the state.

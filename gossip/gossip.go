@@ -273,7 +273,7 @@ func (m *member) node(node id.Node) Node {
 		ID: node, Incarnation: m.identity.incarnation, Address: address,
 		Transport:  net.JoinHostPort(host, strconv.Itoa(m.identity.transportPort)),
 		DataCenter: m.identity.dataCenter, Rack: m.identity.rack, Capacity: m.identity.capacity, Version: m.identity.version,
-		Alive: m.alive, Left: m.identity.leaving, Since: m.since,
+		Alive: m.alive, Left: m.identity.leaving, Stopped: m.identity.stopped, Since: m.since,
 		NonVoting: m.identity.nonVoting, Drained: m.identity.drained, Name: m.identity.name, Security: m.identity.security,
 		Upgrade: m.identity.upgrade,
 	}

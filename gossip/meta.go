@@ -28,6 +28,7 @@ type identity struct {
 	capacity      uint32
 	version       uint32
 	leaving       bool
+	stopped       bool // the process has said farewell; that is not encoded
 	nonVoting     bool
 	drained       bool // never with nonVoting
 	name          string

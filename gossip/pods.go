@@ -153,7 +153,7 @@ func (t *tracker) hasDeparted(node id.Node, incarnation uint64) bool {
 // noteDeparture also remembers a node that is not known yet, because the farewell of a short job overtakes its join.
 func (t *tracker) noteDeparture(node id.Node, incarnation uint64, f farewell) {
 	if m, known := t.member(node); known && m.identity.incarnation <= incarnation {
-		m.identity.incarnation, m.identity.leaving = incarnation, f == hasLeft
+		m.identity.incarnation, m.identity.leaving, m.identity.stopped = incarnation, f == hasLeft, f == hasStopped
 		t.takeEvent(nodeEvent{node: node, identity: m.identity, address: m.address, list: m.list})
 		t.membersChanged()
 	}

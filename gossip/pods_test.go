@@ -64,7 +64,7 @@ func TestPodsThatStopAreDownAndHaveNotLeft(t *testing.T) {
 					time.Sleep(wait)
 					for _, g := range slices.Concat(voters, pods[:2]) {
 						for _, gone := range pods[2:] {
-							if n, known := g.Node(gone.config.Node); !known || n.Alive || n.Left {
+							if n, known := g.Node(gone.config.Node); !known || n.Alive || n.Left || !n.Stopped {
 								p.t.Fatalf("after %v, %s shows %+v", wait, g.config.AdvertiseHost, n)
 							}
 						}

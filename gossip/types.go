@@ -30,6 +30,8 @@ type Node struct {
 	// while it is alive, and has when it is not. A left node does not come back
 	// by itself.
 	Left bool
+	// Stopped says that a NonVoting node is down because it has shut down in order. See Gossip.SayFarewell.
+	Stopped bool
 	// Since is when this observer saw Alive change last, by its own clock.
 	Since time.Time
 }

@@ -59,8 +59,9 @@ type joinState struct {
 	gone    bool  // the structure was deleted, and nobody has wanted it since
 	lastErr error // of the last attempt, for operators
 
-	seeding   bool // the present attempt is fetching the snapshot
-	delegated bool // the present attempt waits for a neighbor's transfer
+	seeding   bool   // the present attempt is fetching the snapshot
+	delegated bool   // the present attempt waits for a neighbor's transfer
+	seed      uint64 // index of the snapshot that it fetches, or has fetched; 0: none
 
 	// How it goes, for the leader that has asked for it.
 	attempt time.Time // when the present attempt began; zero: none is under way
@@ -109,6 +110,15 @@ func (js *joins) noteAttempt(w *joinState, n *joiner, began bool) {
 		w.fails = n.fails
 	}
 	w.attempt, n.received, n.fails, n.refused = time.Time{}, false, nil, nil
+}
+
+// noteSeed records the only snapshot of which a join has files, or 0.
+func (js *joins) noteSeed(s id.Structure, index uint64) {
+	js.host.mu.Lock()
+	defer js.host.mu.Unlock()
+	if w := js.joining[s]; w != nil {
+		w.seed = index
+	}
 }
 
 // beginJoin begins to get a replica, unless there is a member here.

@@ -83,6 +83,7 @@ func (n *joiner) discardJoiner(h *Host) {
 				"structure", n.structure.String(), "local", n.localID, "error", err)
 		}
 	}
+	h.joins.noteSeed(n.structure, 0)
 	n.reset()
 }
 
@@ -284,6 +285,7 @@ func (n *joiner) seed(h *Host) error {
 	if err := h.env.Snapshots.Retain(n.localID, p.snapshot.Ref); err != nil {
 		return err
 	}
+	h.joins.noteSeed(n.structure, p.snapshot.Index)
 	dir := snapfiles.Dir{Key: p.genesis.Group, LocalID: n.localID, Files: new(snapfiles.Files)}
 	defer n.renewGrant(h)()
 	h.joins.noteSeeding(n.structure, true)

@@ -69,6 +69,10 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 		body, err = srv.serveKey(ctx, request)
 	case wire.MethodTakeSnapshot:
 		body, err = srv.serveTakeSnapshot(ctx, request)
+	case wire.MethodDismiss:
+		body, err = serveReplica(srv, request, func(g *replica.Replica, _ *grouppb.ReplicaRequest) (wire.ProtoMessage, error) {
+			return &grouppb.ReadyResponse{}, g.DismissStopped(ctx)
+		})
 	case wire.MethodWritable:
 		body, err = &grouppb.WritableResponse{}, srv.writable(ctx)
 	case wire.MethodStandby:

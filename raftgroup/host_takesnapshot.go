@@ -2,11 +2,13 @@ package raftgroup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 	"github.com/copycat-replication/copycat/raftgroup/internal/takesnapshot"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
@@ -55,8 +57,38 @@ func (srv rpcServer) serveTakeSnapshot(ctx context.Context, request []byte) (_ w
 	} else {
 		g, err = srv.replicaAsked(request, &req)
 	}
+	if req.DropThrough != 0 && errors.Is(err, api.ErrUnknownGroup) {
+		group := id.Group{Structure: s, Incarnation: id.Incarnation{Birth: req.Birth, Recovery: req.Recovery}}
+		refusal := srv.host.dropLeftovers(group, req.DropThrough)
+		return &grouppb.TakeSnapshotResponse{Dropped: refusal == "", Refusal: refusal}, nil
+	}
 	if err != nil {
 		return nil, err
 	}
 	return g.ServeTakeSnapshot(ctx, &req)
+}
+
+// dropLeftovers serves a Compact on a node without a replica of the group. It erases a parked replica whose snapshot
+// precedes an index. It says what else the node has from before that index, or returns "".
+func (h *Host) dropLeftovers(group id.Group, index uint64) (refusal string) {
+	s := group.Structure
+	isOlder := func(parked *replica.Replica) bool { return parked.DescribeParked().Snapshot < index }
+	if g := h.parked.of(s); g != nil && isOlder(g) && h.parked.claim(g) {
+		g.Logger().Info("erasing a parked replica", "why", "it has missed a Compact")
+		if err := h.offline.erase(g); err != nil {
+			return err.Error()
+		}
+	}
+	h.mu.Lock() // one look, because a replica moves between these lists
+	defer h.mu.Unlock()
+	join, parked, current := h.joins.joining[s], h.parked.byStructure[s], h.registry.current[s]
+	switch {
+	case current != nil && current.Key() == group:
+		return "its replica has just started"
+	case join != nil && join.seed != 0 && join.seed < index:
+		return "its new replica starts from an older snapshot"
+	case h.offline.has(s), parked != nil && isOlder(parked.g):
+		return "its replica is being removed, or is about to start again"
+	}
+	return ""
 }

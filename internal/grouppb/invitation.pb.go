@@ -36,6 +36,7 @@ type TakeSnapshotRequest struct {
 	Disputed uint64 `protobuf:"varint,7,opt,name=disputed,proto3" json:"disputed,omitempty"`
 	// With session 0: a replica that holds a snapshot of that many commits drops its log through this index, or through
 	// its snapshot if that is earlier, and its snapshots before. Release 0.13 describes the group instead.
+	// A node without a replica erases what it has from before this index, or gives a refusal. Release 0.14 fails instead.
 	DropThrough uint64 `protobuf:"varint,8,opt,name=drop_through,json=dropThrough,proto3" json:"drop_through,omitempty"`
 }
 

@@ -15,6 +15,8 @@ const (
 	MethodIncarnations uint16 = 80
 	// MethodRoster has an empty request, and a report of package roster as JSON as its answer.
 	MethodRoster uint16 = 81
+	// MethodArchiveHurry names an archiver, and asks it for an early round. Its answer is empty or a refusal as text.
+	MethodArchiveHurry uint16 = 83
 	// MethodArchivePoll carries a poll of package archiving and its answer as JSON.
 	MethodArchivePoll uint16 = 84
 	// MethodArchiveTail asks for a raftgroup.LogRun. Package archiving has the encoding.

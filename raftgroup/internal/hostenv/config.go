@@ -44,6 +44,10 @@ type Config struct {
 	// Removed, if not nil, reports whether an operator has declared a node permanently gone. Leaders
 	// then give up its replicas without waiting for ReplaceAfter. It must not block.
 	Removed func(id.Node) bool
+	// SaidFarewell, if not nil, reports whether a NonVoting node is down because it has shut down in order. It must not block.
+	SaidFarewell func(id.Node) bool
+	// HurryArchive, if not nil, is called again and again while a Compact waits for the log that KeepLog keeps.
+	HurryArchive func(context.Context, id.Group)
 	// Held, if not nil, keeps a group's only voter from campaigning while it returns true. Withholding messages
 	// holds back all other replicas. It must not block.
 	Held func() bool

@@ -156,21 +156,27 @@ func (g *Replica) dropThrough(index uint64, mark func(index, first uint64) *wal.
 func (g *Replica) serveDrop(ctx context.Context, req *grouppb.TakeSnapshotRequest) error {
 	through, err := Ask(ctx, g, dropQuery{req})
 	if err != nil {
+		if from := g.store.unarchived.Load(); from != 0 && from <= req.DropThrough && g.host.HurryArchive != nil {
+			g.host.HurryArchive(ctx, g.key)
+		}
 		return err
 	}
 	return g.host.Files.RemoveBefore(g.Dir(), through)
 }
 
 // dropQuery is answered with the index through which the log is gone. It spares no log for a replica that is joining
-// from an older snapshot, which has what must go. That replica begins anew.
+// from an older snapshot, because the caller has waited for those that make progress. Any other one begins anew.
 type dropQuery struct{ *grouppb.TakeSnapshotRequest }
 
 func (q dropQuery) serve(g *Replica, reply func(uint64, error)) {
 	held := g.snaps.Held()
-	switch through := min(q.DropThrough, held.Index); {
+	through := min(q.DropThrough, held.Index)
+	// A replica may be joining from the caller's snapshot, even if this one holds a newer snapshot by now.
+	mark := func(_, first uint64) *wal.Mark { return g.readersMark(through, first) }
+	switch {
 	case !g.isRunning() || g.health.IsStalled() || held.Commits < q.Commits:
 		reply(0, fmt.Errorf("%w: the replica cannot write, or has lost the snapshot", api.ErrBusy))
-	case !g.dropThrough(through, g.readersMark):
+	case !g.dropThrough(through, mark):
 		reply(0, fmt.Errorf("%w: a backup, the archive or a replica that catches up still needs its log", api.ErrBusy))
 	default:
 		reply(through, nil)

@@ -1,6 +1,7 @@
 package takesnapshot
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -24,12 +25,11 @@ const fetchPatience = 30 * time.Second
 var (
 	errUnanswered = errors.New("does not answer")
 	errNotFetched = errors.New("has not fetched the snapshot")
-	errCannotDrop = errors.New("runs a release that cannot drop its older snapshot and log")
 )
 
 // noteHolder records that a member holds the snapshot, unless the call needs more of it.
 func (t *taking) noteHolder(node id.Node) {
-	if !t.DropOlder {
+	if !t.dropping {
 		t.checked[node] = nil
 	}
 }
@@ -46,7 +46,7 @@ func (t *taking) findHeld(ctx context.Context, view *grouppb.TakeSnapshotRespons
 	case !t.covers(view.Announced):
 		return nil
 	}
-	for _, p := range t.probeAll(ctx, slices.DeleteFunc(members(view), t.isAway), nil) {
+	for _, p := range t.probeAll(ctx, view, slices.DeleteFunc(members(view), t.isAway), nil) {
 		if t.covers(p.held) {
 			t.noteHolder(p.node)
 			held = cmp.Or(held, p.held)
@@ -55,22 +55,21 @@ func (t *taking) findHeld(ctx context.Context, view *grouppb.TakeSnapshotRespons
 	return held
 }
 
-// spread waits for the members that the call has not checked yet. If there are none, the call is done.
+// spread waits for the nodes that the call has not checked yet. If there are none, the call is done.
 func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse, held *grouppb.SnapshotRef) (done bool, _ error) {
-	all := members(view)
+	all, task := members(view), "replicas to fetch the snapshot"
+	if t.DropOlder {
+		all, task = t.prepareDrop(view)
+	}
 	waiting := slices.DeleteFunc(slices.Clone(all), t.isChecked)
 	if len(waiting) == 0 {
-		return true, t.explainLacking(all)
+		return true, t.explainLacking(view, all)
 	}
 	received, progressAt := map[id.Node]uint64{}, t.env.Clock.Now()
-	task := "fetch the snapshot"
-	if t.DropOlder {
-		task += " and drop the older ones"
-	}
-	report := func() { t.enter(fmt.Sprintf("waiting for %d of %d replicas to %s", len(waiting), len(all), task)) }
+	report := func() { t.enter(fmt.Sprintf("waiting for %d of %d %s", len(waiting), len(all), task)) }
 	report()
 	for pause := firstPause; ; pause = min(2*pause, maxPause) {
-		probes := t.probeAll(ctx, waiting, held)
+		probes := t.probeAll(ctx, view, waiting, held)
 		ended := context.Cause(ctx) // a probe that it has cut short says nothing against its member
 		// One clock serves all members, because a member receives nothing while its neighbor fetches for their site.
 		now, limit := t.env.Clock.Now(), patience
@@ -109,11 +108,12 @@ func (t *taking) isChecked(node id.Node) bool {
 	return checked
 }
 
-// explainLacking names every member that is not done, or returns nil.
-func (t *taking) explainLacking(members []id.Node) error {
+// explainLacking names every node that is not done, or returns nil. A node that is no member need not answer.
+func (t *taking) explainLacking(view *grouppb.TakeSnapshotResponse, nodes []id.Node) error {
 	var reasons []string
-	for _, node := range members {
-		if cause := t.checked[node]; cause != nil {
+	for _, node := range nodes {
+		cause := t.checked[node]
+		if isExcused := errors.Is(cause, errUnanswered) && !isMember(view, node); cause != nil && !isExcused {
 			reasons = append(reasons, fmt.Sprintf("node %s %v", node, cause))
 		}
 	}
@@ -123,23 +123,24 @@ func (t *taking) explainLacking(members []id.Node) error {
 	return fmt.Errorf("%w: %s", fault.ErrReplicaAway, strings.Join(reasons, "; "))
 }
 
-// probe is one member's answer.
+// probe is one node's answer.
 type probe struct {
 	node  id.Node
 	held  *grouppb.SnapshotRef
 	fetch grouppb.PrefetchResponse
 	err   error
-	keeps error // why a holder has not dropped its older copies
+	keeps error // why it has not dropped its older copies
+	clean bool  // it is no member, and has no older copies
 }
 
-func (t *taking) isDone(p probe) bool { return t.covers(p.held) && p.keeps == nil }
+func (t *taking) isDone(p probe) bool { return p.clean || t.covers(p.held) && p.keeps == nil }
 
 func (p probe) cause() error {
 	switch {
-	case p.keeps != nil:
-		return p.keeps
 	case isUnanswered(p.err):
 		return errUnanswered
+	case p.keeps != nil:
+		return p.keeps
 	case p.err != nil:
 		return fmt.Errorf("%w: %w", errNotFetched, p.err)
 	}
@@ -148,7 +149,7 @@ func (p probe) cause() error {
 
 // probeAll asks nodes concurrently which snapshot they hold. Unless fetch is nil, it has those fetch it that lack one.
 // A node that does not answer holds up the round, so the fetching nodes are asked again meanwhile.
-func (t *taking) probeAll(ctx context.Context, nodes []id.Node, fetch *grouppb.SnapshotRef) []probe {
+func (t *taking) probeAll(ctx context.Context, view *grouppb.TakeSnapshotResponse, nodes []id.Node, fetch *grouppb.SnapshotRef) []probe {
 	round, endRound := context.WithCancel(ctx)
 	defer endRound()
 	var asked atomic.Int64
@@ -160,12 +161,16 @@ func (t *taking) probeAll(ctx context.Context, nodes []id.Node, fetch *grouppb.S
 	probes, finished := make([]probe, len(nodes)), make([]chan struct{}, len(nodes))
 	for i, node := range nodes {
 		finished[i] = make(chan struct{})
+		probeNode := t.probe
+		if !isMember(view, node) {
+			probeNode = t.probeOutsider
+		}
 		ask := func() {
 			defer close(finished[i])
-			probes[i] = t.probe(ctx, node, fetch)
+			probes[i] = probeNode(ctx, node, fetch)
 			noteAsked()
 			for fetch != nil && !t.isDone(probes[i]) && t.env.Sleep(round, maxPause) == nil {
-				if again := t.probe(round, node, fetch); again.err == nil {
+				if again := probeNode(round, node, fetch); again.err == nil {
 					probes[i] = again
 				}
 			}
@@ -193,28 +198,21 @@ func (t *taking) probe(ctx context.Context, node id.Node, fetch *grouppb.Snapsho
 	switch {
 	case err != nil || fetch == nil:
 	case !t.covers(p.held):
-		req := &grouppb.FetchRequest{Structure: s, Birth: incarnation.Birth, Recovery: incarnation.Recovery, Ref: fetch}
-		p.err = t.env.Ask(ctx, node, wire.MethodPrefetch, req, &p.fetch)
-	case t.DropOlder:
+		p.err = t.askToFetch(ctx, node, fetch, &p.fetch)
+	case t.dropping:
 		p.keeps = t.askToDrop(ctx, node, fetch.Index)
 	}
 	return p
 }
 
-// askToDrop returns nil once a holder has no snapshot before an index, and no log through it.
-func (t *taking) askToDrop(ctx context.Context, node id.Node, through uint64) error {
+func (t *taking) askToFetch(ctx context.Context, node id.Node, ref *grouppb.SnapshotRef, resp *grouppb.PrefetchResponse) error {
 	incarnation := t.goal.Group.Incarnation
-	req := &grouppb.TakeSnapshotRequest{
-		Structure: t.Structure[:], Birth: incarnation.Birth, Recovery: incarnation.Recovery, Commits: t.goal.Commits, DropThrough: through,
-	}
-	var resp grouppb.TakeSnapshotResponse
-	if err := t.env.Ask(ctx, node, wire.MethodTakeSnapshot, req, &resp); err != nil {
-		return fmt.Errorf("keeps older copies: %w", err)
-	}
-	if !resp.Dropped {
-		return errCannotDrop
-	}
-	return nil
+	req := &grouppb.FetchRequest{Structure: t.Structure[:], Birth: incarnation.Birth, Recovery: incarnation.Recovery, Ref: ref}
+	return t.env.Ask(ctx, node, wire.MethodPrefetch, req, resp)
+}
+
+func isMember(view *grouppb.TakeSnapshotResponse, node id.Node) bool {
+	return slices.ContainsFunc(view.Members, func(member []byte) bool { return bytes.Equal(member, node[:]) })
 }
 
 // members returns the nodes of a view's members. A malformed ID becomes the zero node, which never answers.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,6 +36,10 @@ type member struct {
 	joinsAt       time.Duration // it is no member before
 	dropsAt       time.Duration // its older log is in use until then
 	ignoresDrop   bool          // as release 0.13 does
+	seedsUntil    time.Duration // until then it has no replica, and fetches an older snapshot
+	isEmpty       bool          // it has no replica, and no files
+	isOld         bool          // likewise, and it runs release 0.14
+	saidFarewell  bool          // it is dead, and a member until the leader dismisses it
 }
 
 // scriptedGroup is the network, gossip and clock of a call. The snapshot is announced, and no subscriber is left.
@@ -45,6 +50,10 @@ type scriptedGroup struct {
 	drop    bool // Call.DropOlder
 	began   time.Time
 	told    sync.Map // of the nodes that were told to fetch
+
+	firstDrop   atomic.Pointer[time.Duration] // when the first node was first asked to drop
+	busyUntil   time.Duration                 // the leader takes no membership change before
+	isDismissed atomic.Bool
 }
 
 func memberNode(i int) id.Node { return id.Node{byte(i + 1)} }
@@ -73,20 +82,38 @@ func (g *scriptedGroup) Call(ctx context.Context, to id.Node, method uint16, req
 	if _, told := g.told.Load(to); elapsed >= m.holdsAt && (told || !m.skipped) {
 		held = wantedRef
 	}
+	fail := func(err error) ([]byte, error) { return grouplog.Marshal(new(wire.AnswerFor(err))), nil }
 	var body wire.ProtoMessage
-	switch method {
-	case wire.MethodEntries:
-		body = &grouppb.EntriesResponse{Snapshot: held}
-	case wire.MethodPrefetch:
+	switch {
+	case method == wire.MethodPrefetch:
 		g.told.Store(to, true)
 		body = &grouppb.PrefetchResponse{Pending: m.pending, Received: uint64(min(elapsed, m.receivesUntil))}
+	case m.isOld && method == wire.MethodEntries:
+		return fail(api.ErrUnknownGroup)
+	case m.isOld:
+		return fail(wire.ErrRefused)
+	case m.isEmpty:
+		body = &grouppb.TakeSnapshotResponse{Dropped: true}
+	case elapsed < m.seedsUntil:
+		body = &grouppb.TakeSnapshotResponse{Refusal: "it is joining"}
+	case method == wire.MethodEntries:
+		body = &grouppb.EntriesResponse{Snapshot: held}
+	case method == wire.MethodDismiss:
+		if elapsed < g.busyUntil {
+			return fail(api.ErrBusy)
+		}
+		g.isDismissed.Store(true)
+		body = &grouppb.ReadyResponse{}
 	default:
 		var asked grouppb.TakeSnapshotRequest
 		if body = g.describe(held); wire.Decode(request, &asked) != nil || asked.DropThrough == 0 || m.ignoresDrop {
 			break
 		}
-		if elapsed < m.dropsAt {
-			return grouplog.Marshal(new(wire.AnswerFor(api.ErrBusy))), nil
+		if to == memberNode(0) {
+			g.firstDrop.CompareAndSwap(nil, &elapsed)
+		}
+		if elapsed < m.dropsAt || held == nil {
+			return fail(api.ErrBusy)
 		}
 		body = &grouppb.TakeSnapshotResponse{Dropped: true}
 	}
@@ -96,7 +123,8 @@ func (g *scriptedGroup) Call(ctx context.Context, to id.Node, method uint16, req
 func (g *scriptedGroup) describe(held *grouppb.SnapshotRef) *grouppb.TakeSnapshotResponse {
 	view := &grouppb.TakeSnapshotResponse{Birth: 1, Index: 10, Commits: wantedRef.Commits, Announced: wantedRef, Held: held}
 	for i, m := range g.members {
-		if node := memberNode(i); time.Since(g.began) >= m.joinsAt {
+		isRemoved := m.saidFarewell && g.isDismissed.Load()
+		if node := memberNode(i); time.Since(g.began) >= m.joinsAt && !isRemoved {
 			view.Members = append(view.Members, node[:])
 		}
 	}

@@ -3,7 +3,8 @@
 //  1. A replica says how many changes are committed, and who the members and subscribers are (takesnapshot.go).
 //  2. Unless a member holds a snapshot of those changes, the subscribers are invited in turn (invite.go).
 //  3. The caller waits until every member holds it, and has those fetch it that have skipped it (spread.go).
-//     With Call.DropOlder, it also has each holder drop its older snapshots and log, and waits for that.
+//
+// With Call.DropOlder, the caller repeats step 3, and now has each holder drop its older snapshots and log (drop.go).
 //
 // An ordinary snapshot request stays in the applied state until somebody serves it, perhaps the program's next version
 // or a stub. An invitation is an entry without effect, which the subscriber's own replica proposes, and which only
@@ -84,7 +85,9 @@ type taking struct {
 	hints        []id.Node
 	failingSince map[id.Node]time.Time // of the nodes whose last RPC got no answer
 	refusals     []refusal
-	checked      map[id.Node]error // members in step 3; nil: it is done
+	checked      map[id.Node]error // nodes in step 3; nil: it is done
+	dropping     bool              // step 3 is being repeated, in order to drop the older copies
+	down         []id.Node         // members that the leader was asked to dismiss
 }
 
 // Take returns when every member holds a snapshot that covers the call's changes.
@@ -112,6 +115,9 @@ func (t *taking) run(ctx context.Context) error {
 		if err != nil || t.goal.Commits == 0 {
 			t.stage = searchStage // the error must not blame the nodes that the last step has waited for
 			return err
+		}
+		if t.DropOlder && t.dismissStopped(ctx, view) {
+			continue
 		}
 		if held := t.findHeld(ctx, view); held != nil {
 			done, err = t.spread(ctx, view, held)
@@ -191,7 +197,7 @@ func (t *taking) follow(view *grouppb.TakeSnapshotResponse) error {
 
 func (t *taking) noteDispute(view *grouppb.TakeSnapshotResponse) {
 	if index := view.Announced.GetIndex(); view.Disputed && index > t.disputed {
-		t.disputed = index
+		t.disputed, t.dropping = index, false
 		clear(t.checked)
 	}
 }

@@ -30,6 +30,8 @@ const (
 	MethodRoundTrips uint16 = 13
 	// MethodExit tells a node that the caller shuts down, and asks whether it does too.
 	MethodExit uint16 = 14
+	// MethodDismiss asks a leader to remove the learners on nodes that have said farewell.
+	MethodDismiss uint16 = 15
 
 	MethodAlter  uint16 = 16 // change a structure's options
 	MethodDelete uint16 = 17 // end a structure

@@ -55,6 +55,7 @@ type poll struct {
 	Directory string `json:",omitempty"`
 	From      standing
 	Interval  time.Duration
+	CanHurry  bool `json:",omitzero"` // the archiver's node answers MethodArchiveHurry, which release 0.14 does not
 	// Survey asks for the reports that have changed since the answer with Token.
 	Survey bool
 	Token  uint64
@@ -131,6 +132,7 @@ func (a *archive) note(from id.Node, p poll) {
 		return
 	}
 	a.worked, a.worker, a.node, a.resume = a.polled, p.From.Name, from, p.Resume
+	a.canHurry = p.CanHurry
 	if p.Failure == "" {
 		a.failure = ""
 	}

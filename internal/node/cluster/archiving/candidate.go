@@ -64,6 +64,7 @@ type Candidate struct {
 	nodes    map[id.Node]*polled
 	survey   Survey // the last one
 	probes   sync.WaitGroup
+	hurried  chan struct{} // capacity 1
 
 	// Guarded by the service's mutex.
 	archive   string
@@ -128,6 +129,7 @@ func (s *Service) NewCandidate(interval, keep time.Duration) *Candidate {
 	defer s.mu.Unlock()
 	s.serial++
 	c := &Candidate{s: s, name: fmt.Sprintf("%s/%x", s.Peers.Self, s.serial), interval: interval, keep: keep, nodes: map[id.Node]*polled{}}
+	c.hurried = make(chan struct{}, 1)
 	s.candidates[c] = true
 	s.refusal = ""
 	return c
@@ -208,7 +210,7 @@ func (c *Candidate) begin(r rank, p Progress) (poll, []id.Node) {
 	c.cause = p.Cause
 	return poll{
 		Progress: p, Archive: c.archive, Directory: c.directory, From: standing{r, c.name, c.recovery}, Interval: c.interval,
-		Notices: c.s.currentNoticesLocked(), Ancestors: c.s.ancestors,
+		Notices: c.s.currentNoticesLocked(), Ancestors: c.s.ancestors, CanHurry: true,
 	}, nodes
 }
 

@@ -78,6 +78,8 @@ type archive struct {
 	failure        string
 	cause          Cause
 	resume         Resume
+	canHurry       bool      // see poll.CanHurry
+	hurried        time.Time // when this node has last asked the worker for an early round
 
 	pins  map[id.Group]uint64
 	sent  map[id.Group]Report // the sum of the answers up to token
@@ -223,6 +225,8 @@ func (s *Service) Serve(ctx context.Context, from id.Node, method uint16, reques
 	switch method {
 	case rpc.MethodArchiveTail:
 		return s.serveTail(ctx, request)
+	case rpc.MethodArchiveHurry:
+		return s.serveHurry(string(request)), nil
 	case rpc.MethodArchiveEnd:
 		if err := s.forget(); err != nil {
 			return []byte(refused + err.Error()), nil
