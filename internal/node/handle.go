@@ -86,14 +86,13 @@ func ReadDelay(subscription handled, s *id.Structure) time.Duration {
 }
 
 // DropOlderCopies takes a snapshot of a subscription's structure, and has its replicas drop all that precedes it.
-// A sharded store includes its shards.
-func DropOlderCopies(ctx context.Context, subscription handled, s *id.Structure, name string) error {
+// A sharded store includes its shards. It returns its goals also with an error, and a call with those continues this one.
+func DropOlderCopies(ctx context.Context, subscription handled, s *id.Structure, name string, goals []nodestatus.SnapshotGoal) ([]nodestatus.SnapshotGoal, error) {
 	n := nodeOf(subscription)
 	if n == nil {
-		return errors.ErrUnsupported
+		return nil, errors.ErrUnsupported
 	}
-	_, err := n.Structures().TakeSnapshot(ctx, nodestatus.SnapshotRequest{Structure: *s, Name: name, DropOlder: true}, func(string) {})
-	return err
+	return n.Structures().TakeSnapshot(ctx, nodestatus.SnapshotRequest{Structure: *s, Name: name, Goals: goals, DropOlder: true}, func(string) {})
 }
 
 // MaxProposalBytes returns that setting of a subscription's node, or 0 for a mock.

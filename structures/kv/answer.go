@@ -9,7 +9,6 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
-	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvstate"
@@ -34,8 +33,7 @@ func (s *store) answer(ctx context.Context, req inquiry.Request, yield func(inqu
 	case inquiry.Put, inquiry.PutLarge, inquiry.PutIf, inquiry.Delete, inquiry.DeleteIf:
 		return "", editorOf(ctx, m, req).Answer(req, yield)
 	case inquiry.Trim:
-		_, err := m.commit(ctx, "compact", &kvpb.Command{TrimThrough: math.MaxUint64})
-		return "", err
+		return "", m.trim(ctx, math.MaxUint64)
 	case inquiry.TrimAt:
 		return "", m.trimThrough(ctx, req.Number)
 	case inquiry.DeletePrefix:

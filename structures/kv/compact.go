@@ -16,15 +16,19 @@ import (
 // current watchers go on, one that was created before the call can still read the dropped events for 5 s.
 // Revision 0 and a revision beyond the map's are structures.ErrInvalid.
 //
-// Copies remain in earlier backups and views, in the archive, in replicas that are no longer members, and in each
-// node's WAL files until it reuses them. The error copycat.ErrReplicaAway names the replicas that also keep theirs,
-// for example because they are down. The other errors are those of a write and of copycat.TakeSnapshot. It is safe to
-// repeat the call after any of them. Each call costs a snapshot of the whole map.
+// Copies remain in earlier backups and views, in the archive, and in each node's WAL files until it reuses them. They
+// also remain on a node that is down or cut off and is no longer a member, until it returns. That includes a
+// NonVoting node after its Shutdown, whose replica Compact removes from the map.
+//
+// The error copycat.ErrReplicaAway names the other nodes that keep their copies, for example members that are down.
+// The other errors are those of a write and of copycat.TakeSnapshot. It is safe to repeat the call after any of them.
+// A call costs a snapshot of the whole map. A repetition with the same revision uses that snapshot again, if it is
+// made on the same handle or the map has not changed.
 func (m *Map[T]) Compact(ctx context.Context, revision uint64) error {
 	if err := m.trimThrough(ctx, revision); err != nil {
 		return err
 	}
-	return m.handle.Wrap("compact", m.handle.DropOlderCopies(ctx))
+	return m.handle.Wrap("compact", m.handle.DropCopiesThrough(ctx, revision))
 }
 
 // trimThrough drops the history through a revision, which must exist.
@@ -35,6 +39,19 @@ func (s *store) trimThrough(ctx context.Context, revision uint64) error {
 		err = fmt.Errorf("%w: revision %d must be 1 to the map's revision %d", structures.ErrInvalid, revision, newest)
 	}
 	if err != nil {
+		return s.handle.Wrap("compact", err)
+	}
+	return s.trim(ctx, revision)
+}
+
+// trim drops the history through any revision. It commits nothing if that is gone, because a commit needs another snapshot.
+func (s *store) trim(ctx context.Context, revision uint64) error {
+	var isGone bool
+	err := s.handle.Read(ctx, nil, func() {
+		events := s.state.History.Events
+		isGone = len(events) == 0 || events[0].Revision > revision
+	})
+	if err != nil || isGone {
 		return s.handle.Wrap("compact", err)
 	}
 	_, err = s.commit(ctx, "compact", &kvpb.Command{TrimThrough: revision})

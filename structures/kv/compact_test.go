@@ -31,10 +31,14 @@ type tenants struct {
 }
 
 func withTenants(t *testing.T, test func(tenants), opts ...Option) {
+	withTenantsOn(t, virtual.Options{Nodes: 3}, test, opts...)
+}
+
+func withTenantsOn(t *testing.T, cluster virtual.Options, test func(tenants), opts ...Option) {
 	t.Parallel()
-	virtual.Run(t, virtual.Options{Nodes: 3}, func(t *testing.T, c *virtual.Cluster) {
+	virtual.Run(t, cluster, func(t *testing.T, c *virtual.Cluster) {
 		ctx, s := t.Context(), tenants{T: t, Cluster: c, m: open[string](t, c.Node(0), opts...), id: copycat.NamedID(t.Name())}
-		check(t, virtual.AwaitPeers(ctx, c.Node(0), 3))
+		check(t, virtual.AwaitPeers(ctx, c.Node(0), cluster.Nodes))
 		check(t, errorOf(s.m.Put(ctx, "other", "bob")))
 		check(t, errorOf(s.m.Put(ctx, "acme", secret)))
 		check(t, copycat.TakeSnapshot(ctx, c.Node(0), s.id))
@@ -58,7 +62,7 @@ func (s tenants) snapshots(node int, dir string) (files []string) {
 			continue
 		}
 		file := modelrig.Must(s.Disk(node).Open(name))(s)
-		files = append(files, string(modelrig.Must(io.ReadAll(io.NewSectionReader(file, 0, 1<<20)))(s)))
+		files = append(files, string(modelrig.Must(io.ReadAll(io.NewSectionReader(file, 0, 1<<30)))(s)))
 		check(s, file.Close())
 	}
 	return files

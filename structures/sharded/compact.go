@@ -13,7 +13,7 @@ import (
 // Compact erases the values that were deleted or overwritten, or that expired, before the call. It is
 // [kv.Map.Compact] at the present revision of every shard, with the same errors and the same remaining copies.
 // It first waits until no shard is being added. Afterwards, Watch fails with [ErrCompacted] for a cursor that has
-// not passed every event before the call.
+// not passed every event before the call. A repetition needs new snapshots only if the store has changed.
 func (s *Store[T]) Compact(ctx context.Context) error {
 	err := trimShards(ctx, s.router)
 	if err == nil {
@@ -35,7 +35,9 @@ func trimShards(ctx context.Context, rt *router) error {
 			return err
 		}
 		if !slices.ContainsFunc(heads, func(h *pb.Head) bool { return h.Shards != shards }) {
-			_, err := rt.askAll(ctx, pb.Request{Type: pb.Request_COMMAND, Command: &pb.Command{TrimThrough: math.MaxUint64}}, shards)
+			if slices.ContainsFunc(heads, hasHistory) { // else a commit would only need other snapshots than the last call's
+				_, err = rt.askAll(ctx, pb.Request{Type: pb.Request_COMMAND, Command: &pb.Command{TrimThrough: math.MaxUint64}}, shards)
+			}
 			return err
 		}
 		if !base.Pause(ctx, tick) {
@@ -43,3 +45,5 @@ func trimShards(ctx context.Context, rt *router) error {
 		}
 	}
 }
+
+func hasHistory(h *pb.Head) bool { return h.Compacted < h.Sequence }

@@ -42,5 +42,10 @@ func TestCompactErasesDeletedValuesWhileShardsAreAdded(t *testing.T) {
 		modelrig.Equal(t, backupHasSecret(), false)
 		modelrig.Is(t, growing.Wait(), nil)
 		modelrig.Equal(t, c.get(1, "other").Value, "bob")
+
+		modelrig.Is(t, c.stores[0].Compact(c.ctx), nil)
+		for _, head := range modelrig.Must(askHeads(c.ctx, c.stores[0].router, 4))(t) {
+			modelrig.Equal(t, hasHistory(head), false) // so a repetition commits nothing
+		}
 	}, WithShards(2))
 }

@@ -29,15 +29,16 @@ func (l *Service) TakeSnapshot(ctx context.Context, req nodestatus.SnapshotReque
 	ctx, cancel := l.Node.Within(ctx)
 	defer cancel()
 	first := l.snapshotGroup(ctx, req.Structure, req, progress)
+	goals, _ := summarize([]groupSnapshot{first})
 	// The shards of a store get their snapshots even if its map lacks a subscriber or a replica.
 	if first.err != nil && !errors.Is(first.err, fault.ErrNoSnapshot) && !errors.Is(first.err, fault.ErrReplicaAway) {
-		return nil, l.Node.Explain(first.err)
+		return goals, l.Node.Explain(first.err)
 	}
 	shards, err := l.Groups.ShardsOf(ctx, first.group, req.Name)
 	if err != nil {
-		return nil, l.Node.Explain(errors.Join(first.err, fmt.Errorf("look for shards: %w", err)))
+		return goals, l.Node.Explain(errors.Join(first.err, fmt.Errorf("look for shards: %w", err)))
 	}
-	goals, err := summarize(append([]groupSnapshot{first}, l.snapshotShards(ctx, shards, req, progress)...))
+	goals, err = summarize(append([]groupSnapshot{first}, l.snapshotShards(ctx, shards, req, progress)...))
 	return goals, l.Node.Explain(err)
 }
 

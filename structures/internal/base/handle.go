@@ -27,10 +27,11 @@ type handle struct {
 	name         string
 	ended        chan struct{} // closed when supervise returns
 	offering     offering
-	required     atomic.Uint32             // a feature level that the structure is known to have
-	blockedUntil atomic.Pointer[time.Time] // TryUpgrade raises nothing before this time
-	contents     *metrics.Contents         // that list it, or nil
-	endBacklog   func()                    // withdraws it from the conditions, or is nil
+	required     atomic.Uint32              // a feature level that the structure is known to have
+	blockedUntil atomic.Pointer[time.Time]  // TryUpgrade raises nothing before this time
+	compacted    atomic.Pointer[compaction] // the latest one of this handle
+	contents     *metrics.Contents          // that list it, or nil
+	endBacklog   func()                     // withdraws it from the conditions, or is nil
 }
 
 // Open subscribes an empty machine to the named structure, which it creates if the name is new, and waits
