@@ -3,10 +3,23 @@ package main
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 )
+
+const (
+	remainingCopies = "in earlier backups, in the archive, in WAL files until they are reused, and on nodes that are down until they return"
+	// maxDownShown bounds the nodes in the text, because many pods may have stopped.
+	maxDownShown = 10
+)
+
+// compacted is the JSON output of copycat compact.
+type compacted struct {
+	changed
+	DownNodes []string `json:"down_nodes,omitempty"`
+}
 
 func compact(ctx context.Context, t *task) error {
 	t.destructive()
@@ -14,7 +27,7 @@ func compact(ctx context.Context, t *task) error {
 	t.revisionFlag(&req, inquiry.TrimAt, "compact a map only through this `revision`; the default is the present one")
 	s := snapshotter{t: t, dropOlder: true}
 	if err := s.parse(ctx, "MAP", "Erases the deleted, overwritten and expired values of a map or a sharded store from its history and its replicas.\n"+
-		"Copies remain in earlier backups, in the archive, and in WAL files until they are reused."); err != nil {
+		"Copies remain "+remainingCopies+"."); err != nil {
 		return err
 	}
 	shown := display.Name(t.name)
@@ -26,8 +39,21 @@ func compact(ctx context.Context, t *task) error {
 		return err
 	}
 	t.closeCopy(ctx) // the snapshot may need one of its own
-	if err := s.run(ctx); err != nil {
+	report, err := s.run(ctx)
+	if err != nil {
 		return fmt.Errorf("the history is compacted, but replicas keep older copies; repeat the command later: %w", err)
 	}
-	return emit(t, t.changed("compacted"), "compacted "+shown+"; copies remain in earlier backups, in the archive, and in WAL files until they are reused")
+	return emit(t, compacted{t.changed("compacted"), report.Down}, "compacted "+shown+"; copies remain "+remainingCopies+describeDown(report.Down))
+}
+
+// describeDown returns a line that names the nodes that are down, or "".
+func describeDown(nodes []string) string {
+	if len(nodes) == 0 {
+		return ""
+	}
+	text := "\ndown now: " + display.Printable(strings.Join(nodes[:min(len(nodes), maxDownShown)], ", "))
+	if more := len(nodes) - maxDownShown; more > 0 {
+		text += fmt.Sprintf(", and %d more", more)
+	}
+	return text
 }

@@ -82,3 +82,20 @@ func TestWatchCommandOutlastsACompaction(t *testing.T) {
 		}
 	})
 }
+
+func TestCompactCommandNamesNodesThatAreDown(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	simulate(t, "a", func(c console) {
+		openMap(c, c.Node(0), "m")
+		c.expect(0, "", "put", "m", "k", "v")
+		stopped := c.Add(func(_ int, cfg *copycat.Config) {
+			cfg.NodeName, cfg.NonVoting, cfg.PeersToContact = "lisbon", true, []string{c.Node(0).Status().GossipAddress}
+		})
+		noError(c, c.Start(stopped))
+		openMap(c, c.Node(stopped), "m")
+		c.Stop(stopped)
+		c.expect(0, "nodes that are down until they return\ndown now: lisbon", "compact", "m", "-yes")
+		c.expect(0, `"down_nodes":["lisbon"]`, "compact", "m", "-yes", "-json")
+	})
+}

@@ -23,7 +23,7 @@ func takeSnapshot(ctx context.Context, t *task) error {
 		"For a ready-made structure that no program has open, the command loads the state and produces the snapshot itself."); err != nil {
 		return err
 	}
-	if err := s.run(ctx); err != nil {
+	if _, err := s.run(ctx); err != nil {
 		return err
 	}
 	return emit(t, t.changed("snapshot"), "every replica of "+display.Name(t.name)+" holds a snapshot of all changes so far")
@@ -48,7 +48,7 @@ func (s *snapshotter) parse(ctx context.Context, operand, text string) error {
 	return err
 }
 
-func (s *snapshotter) run(ctx context.Context) error {
+func (s *snapshotter) run(ctx context.Context) (nodestatus.SnapshotReport, error) {
 	s.bar, s.deadline = newProgressBar(s.t.flags.Output()), time.Now().Add(s.wait)
 	defer s.bar.erase()
 	report, err := s.ask(ctx, nil)
@@ -57,13 +57,12 @@ func (s *snapshotter) run(ctx context.Context) error {
 	}
 	switch {
 	case err != nil:
-		return err
 	case report.Error != "":
-		return errors.New(report.Error)
+		err = errors.New(report.Error)
 	case s.dropOlder && !report.DroppedOlder:
-		return fmt.Errorf("the node on %s runs an older release, which cannot have them dropped; use an upgraded node", s.t.dir)
+		err = fmt.Errorf("the node on %s runs an older release, which cannot have them dropped; use an upgraded node", s.t.dir)
 	}
-	return nil
+	return report, err
 }
 
 // unopened returns the Raft groups that lack a snapshot because no program keeps a copy.

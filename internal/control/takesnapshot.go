@@ -1,10 +1,12 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
 	"net/http"
+	"slices"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
@@ -24,5 +26,20 @@ func (n *Node) takeSnapshot(ctx context.Context, req nodestatus.SnapshotRequest,
 			buffered.Flush()
 		}
 	})
-	return out.Encode(nodestatus.SnapshotReport{Error: nodestatus.Text(err), Goals: goals, DroppedOlder: req.DropOlder && err == nil})
+	report := nodestatus.SnapshotReport{Error: nodestatus.Text(err), Goals: goals}
+	if req.DropOlder && err == nil {
+		report.DroppedOlder, report.Down = true, n.downNodes()
+	}
+	return out.Encode(report)
+}
+
+// downNodes names the nodes that are down. One that has left in order has erased its replicas.
+func (n *Node) downNodes() (down []string) {
+	for _, other := range n.Peers.Expected() {
+		if !other.Alive && !other.Left {
+			down = append(down, cmp.Or(other.Name, other.ID.String()))
+		}
+	}
+	slices.Sort(down)
+	return down
 }

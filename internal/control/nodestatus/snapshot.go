@@ -34,4 +34,6 @@ type SnapshotReport struct {
 	Goals []SnapshotGoal `json:"goals,omitempty"`
 	// DroppedOlder confirms SnapshotRequest.DropOlder, which release 0.13 ignores.
 	DroppedOlder bool `json:"dropped_older,omitempty"`
+	// Down names the nodes that are down when the older copies have been dropped. Any of them may have had a replica.
+	Down []string `json:"down,omitempty"`
 }
