@@ -62,7 +62,7 @@ func runSizes(ctx context.Context, args []string, stdout, stderr io.Writer) int 
 		err = measureSizes(ctx, *dir, *mb, *runs, stdout)
 	}
 	if err != nil {
-		fmt.Fprintln(stderr, err)
+		_, _ = fmt.Fprintln(stderr, err) // the exit code tells too
 		return 1
 	}
 	return 0
@@ -80,9 +80,9 @@ func measureSizes(ctx context.Context, dir string, mb, runs int, stdout io.Write
 		}
 	}
 	table := tabwriter.NewWriter(stdout, 0, 0, 3, ' ', 0)
-	fmt.Fprintf(table, "%d MB, %d runs\tseconds\tpeak anonymous MB\n", mb, runs)
+	_, _ = fmt.Fprintf(table, "%d MB, %d runs\tseconds\tpeak anonymous MB\n", mb, runs) // Flush returns the error
 	for i, step := range steps {
-		fmt.Fprintf(table, "%s\t%s\t%s\n", step, medianAndRange("%.2f", seconds[i]), medianAndRange("%.0f", peaks[i]))
+		_, _ = fmt.Fprintf(table, "%s\t%s\t%s\n", step, medianAndRange("%.2f", seconds[i]), medianAndRange("%.0f", peaks[i]))
 	}
 	return table.Flush()
 }
