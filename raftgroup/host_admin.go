@@ -62,9 +62,6 @@ func (h *Host) EndGroup(ctx context.Context, s id.Structure, birth uint64, hints
 // with ErrInvalidOptions. A leader of release 0.14 does not know the request, so the call then lasts until ctx ends.
 func (h *Host) EndUnusedGroup(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) error {
 	_, err := h.askGroup(ctx, s, hints, wire.MethodDeleteUnused, &grouppb.DeleteRequest{Structure: s[:], Birth: birth}, &grouppb.DeleteResponse{})
-	if errors.Is(err, api.ErrDeleted) {
-		return nil
-	}
 	return err
 }
 
