@@ -60,7 +60,7 @@ func (c *comparison) compare(a, b reflect.Value) *difference {
 		return c.compareDecoded(t, a, b)
 	case c.inside != nil && t.isTime:
 		return c.compareTimes(timeOf(a), timeOf(b))
-	case c.rule == sameState && c.inside == nil && !c.memory.claim(a):
+	case c.isInPlainState() && !c.memory.claim(a):
 		return &difference{err: errShared}
 	}
 	return c.compareKind(t, a, b)
@@ -208,14 +208,18 @@ func (c *comparison) compareElements(a, b reflect.Value) *difference {
 
 func indexStep(i int) string { return "[" + strconv.Itoa(i) + "]" }
 
+// isInPlainState reports whether the comparison is in a state, and outside every type that encodes itself.
+func (c *comparison) isInPlainState() bool { return c.rule == sameState && c.inside == nil }
+
 func (c *comparison) compareMaps(a, b reflect.Value) *difference {
+	isEmpty := a.Len() == 0 || b.Len() == 0
 	switch {
-	case c.rule == sameState && c.inside == nil && a.Len() == 0 && a.IsNil() != b.IsNil():
+	case c.isInPlainState() && a.Len() == 0 && a.IsNil() != b.IsNil():
 		if a.IsNil() {
 			return &difference{err: errNilMap}
 		}
 		return &difference{err: errEmptyMap}
-	case c.inside != nil && (a.Len() == 0 || b.Len() == 0 || a.Pointer() == b.Pointer()):
+	case c.inside != nil && (isEmpty || a.Pointer() == b.Pointer()):
 		return differs(a.Len() == b.Len(), errLost) // without iterating over a cache, which a reader may be filling
 	}
 	for key, value := range a.Seq2() {

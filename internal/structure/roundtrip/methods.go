@@ -61,7 +61,7 @@ func (c *comparison) compareDecoded(t *typeInfo, a, b reflect.Value) *difference
 		return &difference{err: errLost}
 	case isRaw:
 		return differs(c.rule != sameState || c.compareElements(a, b) == nil, errRaw)
-	case c.rule == sameState && c.inside == nil && a.Kind() == reflect.Map && !c.memory.claim(a):
+	case c.isInPlainState() && a.Kind() == reflect.Map && !c.memory.claim(a):
 		return &difference{err: errShared}
 	case c.inside != nil:
 		d = c.compareKind(t, a, b)
@@ -197,7 +197,8 @@ func callsEqual(a, b reflect.Value) bool {
 	defer func() { _ = recover() }() // a method that panics finds nothing equal
 	a, b = addressable(a).Addr(), addressable(b).Addr()
 	call := func(method reflect.Value, result reflect.Kind) (_ reflect.Value, ok bool) {
-		if !method.IsValid() || method.Type().NumIn() != 1 || method.Type().NumOut() != 1 || method.Type().Out(0).Kind() != result {
+		isUnary := method.IsValid() && method.Type().NumIn() == 1 && method.Type().NumOut() == 1
+		if !isUnary || method.Type().Out(0).Kind() != result {
 			return reflect.Value{}, false
 		}
 		for _, argument := range []reflect.Value{b, b.Elem()} {

@@ -75,7 +75,9 @@ func (c *StateCodec[S]) Encode(state *S) ([]byte, error) {
 		return nil, err
 	}
 	for _, m := range c.maps {
-		if v, omitted := m.omittedFrom(data, reflect.ValueOf(state).Elem()); omitted && !m.isEmbedded() && (m.filled || v.IsNil()) {
+		v, omitted := m.omittedFrom(data, reflect.ValueOf(state).Elem())
+		differsFromInitial := omitted && (m.filled || v.IsNil())
+		if differsFromInitial && !m.isEmbedded() {
 			data = m.appendTo(data, v)
 		}
 	}
