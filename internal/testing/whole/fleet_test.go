@@ -18,7 +18,7 @@ var fleetSeeds = flag.Uint64("whole.fleets", 1, "the number of seeds of TestFlee
 const fleetPods = 8
 
 // fleetOperations are costly, so newPlan draws none of them.
-var fleetOperations = map[string]operation{"scale": scale}
+var fleetOperations = map[string]operation{"scale": scale, "stop-pods": stopPod}
 
 // TestFleets has three storage nodes and a fleet of NonVoting pods. Every pod runs every workload, so a seed has few.
 func TestFleets(t *testing.T) {
