@@ -19,7 +19,7 @@
 //   - digestvote: divergence detection.
 //   - relay: one copy of each entry for a distant site. relay.go sends for it.
 //   - appendflow: backlogs and large probes. leader_backlog.go rebuilds the appends.
-//   - logfetch: reads of the log outside the step. logreads.go connects it.
+//   - logfetch: reads of the log outside the step. logreads.go connects it, and selftest.go checks that Raft allows it.
 //   - cadence: election timeouts, pauses and omitted heartbeats. slowclock.go feeds it.
 //   - retention: how much log stays. compaction*.go find its readers.
 //   - snapkeeper: which snapshot is held, fetched, skipped or announced. snapshot.go carries out its actions.

@@ -1,9 +1,6 @@
 package replica
 
 import (
-	"log/slog"
-	"sync"
-
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -18,11 +15,6 @@ import (
 //   - A Ready has no committed entries, and HasReady stays true.
 //   - The scan before a campaign panics. So outside a Ready the step reads the disk itself. That is rare, because a
 //     replica does not campaign while it catches up.
-
-// CheckRaft runs logfetch.CheckRaft on the Raft in this program, once. After an error, every read gives Raft entries.
-var CheckRaft = sync.OnceValue(func() error {
-	return logfetch.CheckRaft(raft.NewRawNode, raftLogger{slog.New(slog.DiscardHandler)})
-})
 
 // raftLog is the log as Raft sees it.
 type raftLog struct {

@@ -1,8 +1,6 @@
-package logfetch
+package replica
 
 import (
-	"io"
-	"log"
 	"strings"
 	"testing"
 
@@ -10,11 +8,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-var silent = &raft.DefaultLogger{Logger: log.New(io.Discard, "", 0)}
-
 func TestLinkedRaftPassesTheSelfTest(t *testing.T) {
 	t.Parallel()
-	if err := CheckRaft(raft.NewRawNode, silent); err != nil {
+	if err := CheckRaft(); err != nil {
 		t.Error(err)
 	}
 }
@@ -44,9 +40,9 @@ func TestSelfTestRejectsAnotherRaft(t *testing.T) {
 		otherReads
 		want string
 	}{
-		"it sends a snapshot":       {otherReads{read: failing(appendLimit, raft.ErrCompacted)}, "MsgSnap"},
-		"it panics over an append":  {otherReads{read: failing(appendLimit, raft.ErrUnavailable)}, "panicked"},
-		"it panics before applying": {otherReads{read: failing(applyLimit, raft.ErrUnavailable)}, "committed entries are missing: raft has panicked"},
+		"it sends a snapshot":       {otherReads{read: failing(trialAppendLimit, raft.ErrCompacted)}, "MsgSnap"},
+		"it panics over an append":  {otherReads{read: failing(trialAppendLimit, raft.ErrUnavailable)}, "panicked"},
+		"it panics before applying": {otherReads{read: failing(trialApplyLimit, raft.ErrUnavailable)}, "committed entries are missing: raft has panicked"},
 		"it asks until it has entries": {otherReads{read: func(s raft.Storage, lo, hi, maxSize uint64) (entries []*raftpb.Entry, err error) {
 			for len(entries) == 0 && err == nil {
 				entries, err = s.Entries(lo, hi, maxSize)
@@ -57,10 +53,10 @@ func TestSelfTestRejectsAnotherRaft(t *testing.T) {
 			return s.Entries(lo, hi, maxSize-1)
 		}}, "limits"},
 	} {
-		err := CheckRaft(func(cfg *raft.Config) (*raft.RawNode, error) {
+		err := checkRaft(func(cfg *raft.Config) (*raft.RawNode, error) {
 			cfg.Storage = otherReads{cfg.Storage, c.read}
 			return raft.NewRawNode(cfg)
-		}, silent)
+		})
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: the self-test says %v, want %q", name, err, c.want)
 		}
@@ -70,11 +66,11 @@ func TestSelfTestRejectsAnotherRaft(t *testing.T) {
 func TestRaftTakesAPromptForASignOfLife(t *testing.T) {
 	t.Parallel()
 	var before, after bool
-	err := runTrial(raft.NewRawNode, silent, func(r *trial) {
+	err := runTrial(raft.NewRawNode, func(r *raftTrial) {
 		r.lead()
-		before = r.Status().Progress[follower].RecentActive
+		before = r.Status().Progress[trialFollower].RecentActive
 		r.prompt()
-		after = r.Status().Progress[follower].RecentActive
+		after = r.Status().Progress[trialFollower].RecentActive
 	})
 	if err != nil || before || !after {
 		t.Errorf("the follower was active: %v, and is: %v; %v", before, after, err)
@@ -83,16 +79,16 @@ func TestRaftTakesAPromptForASignOfLife(t *testing.T) {
 
 func TestRaftPanicsOverAnEmptyReadBeforeACampaign(t *testing.T) {
 	t.Parallel()
-	for name, campaign := range map[string]func(*trial){
-		"a call": func(r *trial) { r.note(r.Campaign()) },
-		"a timeout": func(r *trial) {
+	for name, campaign := range map[string]func(*raftTrial){
+		"a call": func(r *raftTrial) { r.note(r.Campaign()) },
+		"a timeout": func(r *raftTrial) {
 			for range 20 {
 				r.Tick()
 			}
 		},
-		"a transfer": func(r *trial) { r.hear(&raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum()}) },
+		"a transfer": func(r *raftTrial) { r.hear(&raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum()}) },
 	} {
-		err := runTrial(raft.NewRawNode, silent, func(r *trial) { r.store.misses = true; campaign(r) })
+		err := runTrial(raft.NewRawNode, func(r *raftTrial) { r.store.misses = true; campaign(r) })
 		if err == nil || !strings.Contains(err.Error(), "got 0 entries") {
 			t.Errorf("%s: the trial ends with %v", name, err)
 		}
