@@ -85,9 +85,12 @@ func ReadDelay(subscription handled, s *id.Structure) time.Duration {
 	return 0
 }
 
+// SnapshotGoals name the snapshots that a call of DropOlderCopies waits for.
+type SnapshotGoals []nodestatus.SnapshotGoal
+
 // DropOlderCopies takes a snapshot of a subscription's structure, and has its replicas drop all that precedes it.
 // A sharded store includes its shards. It returns its goals also with an error, and a call with those continues this one.
-func DropOlderCopies(ctx context.Context, subscription handled, s *id.Structure, name string, goals []nodestatus.SnapshotGoal) ([]nodestatus.SnapshotGoal, error) {
+func DropOlderCopies(ctx context.Context, subscription handled, s *id.Structure, name string, goals SnapshotGoals) (SnapshotGoals, error) {
 	n := nodeOf(subscription)
 	if n == nil {
 		return nil, errors.ErrUnsupported

@@ -5,14 +5,13 @@ import (
 	"errors"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node"
 )
 
 // compaction says which snapshot suffices to erase the values through a revision.
 type compaction struct {
 	revision uint64
-	goals    []nodestatus.SnapshotGoal
+	goals    node.SnapshotGoals
 }
 
 // DropOlderCopies has every replica store a snapshot of all changes so far, and drop the snapshots and log before it.
@@ -36,7 +35,7 @@ func (h *handle) DropCopiesThrough(ctx context.Context, revision uint64) error {
 	return err
 }
 
-func (h *handle) dropOlderCopies(ctx context.Context, goals []nodestatus.SnapshotGoal) ([]nodestatus.SnapshotGoal, error) {
+func (h *handle) dropOlderCopies(ctx context.Context, goals node.SnapshotGoals) (node.SnapshotGoals, error) {
 	sub, ok := h.sub.(*copycat.Subscription)
 	if !ok {
 		return nil, errors.ErrUnsupported
