@@ -42,6 +42,8 @@ type Result struct {
 	Registers int // operations that were held against a model of registers
 	Barriers  int // times that several nodes asked for one structure at once
 	Stored    int // snapshots that were read and checked when the log named them
+	Parked    int // replicas that were parked
+	Unparked  int // those of them that a join has reused
 	Faults    map[string]int
 	Flips     map[string]int // bits flipped, by where
 	Found     map[string]int // what was found of them
@@ -82,6 +84,7 @@ type Sim struct {
 	barriers  int
 	refused   int // births that came to nothing in time
 	stored    int
+	unparked  int
 	faults    map[string]int
 	flips     map[string]int // bits that were flipped, by where
 	noticed   map[string]int // what was found of it
@@ -163,6 +166,7 @@ func Run(plan Plan, opt Options) (*Result, error) {
 		Trace:  s.trace.Sum64(), Steps: s.steps, Proposals: s.proposals, Commits: s.commits, Crashes: s.crashes,
 		Faults: s.faults, Virtual: s.now.Sub(s.begin), Births: len(s.watch.births), Deaths: len(s.watch.deaths),
 		Flips: s.flips, Found: s.noticed, Barriers: s.barriers, Stored: s.stored, Scene: s.scene, Balanced: s.balanceMoves(),
+		Parked: len(s.watch.parked), Unparked: s.unparked,
 	}
 	if plan.Registers && r.Report.Err() == nil {
 		r.Registers, err = s.checkRegisters(h, r.Report)

@@ -36,7 +36,7 @@ func options() (opt Options) {
 func TestSeeds(t *testing.T) {
 	var traces uint64
 	begin := time.Now()
-	var proposals, commits, crashes, births, deaths, stored int
+	var proposals, commits, crashes, births, deaths, stored, parked, unparked int
 	faults, flips, found := make(map[string]int), make(map[string]int), make(map[string]int)
 	ran := uint64(0)
 	for ; ran < *seeds || time.Since(begin) < *soak; ran++ {
@@ -57,6 +57,7 @@ func TestSeeds(t *testing.T) {
 		traces += r.Trace
 		proposals, commits, crashes = proposals+r.Proposals, commits+r.Commits, crashes+r.Crashes
 		births, deaths, stored = births+r.Births, deaths+r.Deaths, stored+r.Stored
+		parked, unparked = parked+r.Parked, unparked+r.Unparked
 		add(faults, r.Faults)
 		add(flips, r.Flips)
 		add(found, r.Found)
@@ -64,6 +65,7 @@ func TestSeeds(t *testing.T) {
 	t.Logf("trace of all seeds: %016x", traces)
 	t.Logf("%d seeds in %s: %d proposals, %d deliveries, %d crashes, %d births, %d deletions, %d snapshots held against their labels; faults: %s; bits flipped: %s; found: %s",
 		ran, time.Since(begin).Round(time.Millisecond), proposals, commits, crashes, births, deaths, stored, sorted(faults), sorted(flips), sorted(found))
+	t.Logf("%d replicas parked, %d of them reused", parked, unparked)
 	if commits == 0 || crashes == 0 || stored == 0 {
 		t.Error("nothing happened")
 	}

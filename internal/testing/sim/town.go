@@ -363,6 +363,7 @@ func (t *town) result() (*Result, error) {
 		Trace:  t.trace.Sum64(), Steps: t.steps, Proposals: t.proposals, Commits: t.commits, Crashes: t.crashes,
 		Faults: t.faults, Virtual: t.now.Sub(t.begin), Births: len(t.watch.births), Deaths: len(t.watch.deaths),
 		Stored: t.stored, Scene: t.scene, Balanced: t.balanceMoves(), Town: t.life,
+		Parked: len(t.watch.parked), Unparked: t.unparked,
 	}
 	return r, joined(t.errs)
 }

@@ -34,6 +34,7 @@ func TestTown(t *testing.T) {
 	for i := range *regionSeeds {
 		plans = append(plans, Plan{Seed: *firstSeed + i, Town: true, Regions: true, Faulty: *townTime})
 	}
+	var parked, unparked int
 	for _, p := range plans {
 		r, err := Run(p, options())
 		if err := verdict(r, err); err != nil {
@@ -49,10 +50,11 @@ func TestTown(t *testing.T) {
 		if p.Regions && r.Town.Listed == 0 {
 			t.Errorf("%s: no structure has a list", p)
 		}
+		parked, unparked = parked+r.Parked, unparked+r.Unparked
 		t.Logf("%s, %s, %d steps: %d proposals, %d deliveries, %d births, %d deletions, %d snapshots; %s; balanced %+v; happened: %s",
 			p, r.Virtual.Round(time.Second), r.Steps, r.Proposals, r.Commits, r.Births, r.Deaths, r.Stored, r.Town.String(), r.Balanced, sorted(r.Faults))
 	}
-	t.Logf("%d towns in %s", len(plans), time.Since(begin).Round(time.Millisecond))
+	t.Logf("%d towns in %s; %d replicas parked, %d of them reused", len(plans), time.Since(begin).Round(time.Millisecond), parked, unparked)
 }
 
 // TestTownReplays lives through a small town twice: the same events, in the same

@@ -30,7 +30,7 @@ func (t *town) end() error {
 	}
 	t.rec.Calm()
 	// All become as wished, what nobody needs goes, and everybody falls quiet.
-	limit := t.now.Add(spreadBound + idleTime + 2*time.Minute)
+	limit := t.now.Add(spreadBound + idleTime + parkedTime + 2*time.Minute)
 	t.runUntil(limit, func() bool { return len(t.errs) > 0 || t.steps%4096 == 0 && t.untidy() == "" })
 	if len(t.errs) > 0 {
 		return nil

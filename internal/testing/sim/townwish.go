@@ -38,6 +38,8 @@ const (
 	spreadBound = wholeBound + 2*(graceTime+30*time.Second)
 	// idleTime is how long a learner that nobody needs may stay.
 	idleTime = 5*graceTime + wholeBound
+	// parkedTime is how long a replica stays parked that no join reuses.
+	parkedTime = 10 * time.Minute
 )
 
 // standing is a group as whoever has applied most of its log has it.

@@ -34,6 +34,7 @@ var errInvariant = errors.New("invariant broken")
 //   - What a replica's record names as its snapshot is a whole file, whose
 //     label, state, membership and content are of one place.
 //   - A ReplicaID is given to one replica only, and spoken for by one node.
+//   - A parked replica sends nothing, and starts again only under a later ReplicaID.
 //   - A structure has one incarnation at a time: the one that the catalog says.
 //   - A replica that rests shows who leads it.
 //   - No replica is quarantined, or even reports a conflict of histories.
@@ -44,6 +45,7 @@ type watch struct {
 	votes    map[voteIn]uint64    // whom it was for
 	speakers map[replicaOf]*node  // who sends in the name of a replica
 	created  map[newReplica]local // where it was made
+	parked   map[replicaOf]bool
 	locals   map[local]*replicaLog
 	entries  map[entryAt]uint32    // checksums of what was appended
 	decision map[entryOf]committed // terms of what was committed
@@ -116,7 +118,8 @@ func newWatch(s *Sim) *watch {
 		s: s, leaders: make(map[inTerm]uint64), votes: make(map[voteIn]uint64), speakers: make(map[replicaOf]*node),
 		created: make(map[newReplica]local), locals: make(map[local]*replicaLog), entries: make(map[entryAt]uint32),
 		decision: make(map[entryOf]committed), confs: make(map[id.Group][]confAt), shown: make(map[showing]api.GroupStatus),
-		sound: make(map[id.Group]bool), births: make(map[uint64]catalog.Record), deaths: make(map[id.Structure][]uint64),
+		parked: make(map[replicaOf]bool),
+		sound:  make(map[id.Group]bool), births: make(map[uint64]catalog.Record), deaths: make(map[id.Structure][]uint64),
 	}
 }
 
@@ -140,6 +143,9 @@ func (w *watch) message(from *node, m api.Message) {
 	}
 	w.incarnation(from, m.Group)
 	key := replicaOf{m.Group, uint64(m.From)}
+	if w.parked[key] {
+		w.broken("replica %d of %s speaks, and was parked", m.From, m.Group)
+	}
 	if n := w.speakers[key]; n == nil {
 		w.speakers[key] = from
 	} else if n != from {
@@ -214,6 +220,7 @@ func (w *watch) meta(n *node, key local, r *replicaLog, data []byte) {
 		w.broken("node %d, local group %d: replica record: %v", key.node, key.group, err)
 		return
 	}
+	before := r.meta
 	r.meta = m
 	r.group = id.Group{Incarnation: id.Incarnation{Birth: m.Genesis.Birth, Recovery: m.Genesis.Recovery}}
 	copy(r.group.Structure[:], m.Genesis.Structure)
@@ -224,6 +231,15 @@ func (w *watch) meta(n *node, key local, r *replicaLog, data []byte) {
 			m.Replica, r.group.Structure, where.group, where.node, key.group, key.node)
 	}
 	w.created[fresh] = key
+	self := replicaOf{r.group, m.Replica}
+	switch {
+	case m.Parked:
+		w.parked[self] = true
+	case w.parked[self]:
+		w.broken("node %d: replica %d of %s was parked, and is started under that ID", key.node, m.Replica, r.group)
+	case before.Parked:
+		w.s.unparked++
+	}
 	if m.Phase == grouppb.Replica_STARTED {
 		w.incarnation(n, r.group)
 	}
