@@ -223,6 +223,7 @@ func (w *world) nodeChanges() []virtual.Fault {
 				c.Restart(s.Node)
 			}
 		}},
+		{Name: "absence", Inject: w.stayAway},
 		{Name: "resize", Inject: w.resize},
 		{Name: "leave", Inject: w.leave},
 		{Name: "rotate-while-down", Inject: w.rotateWhileDown},

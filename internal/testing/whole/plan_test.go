@@ -180,9 +180,9 @@ func (p *plan) dataCenters() int { return cmp.Or(p.regions, dataCenters) }
 
 func dataCenter(number int) string { return fmt.Sprint("dc", number) }
 
-// replaceAfter is short among regions, so that votes move and return while the faults last.
+// replaceAfter is short among regions and for absences, so that votes move and return while the faults last.
 func (p *plan) replaceAfter() time.Duration {
-	if p.regions > 0 {
+	if p.regions > 0 || p.on["absence"] {
 		return virtual.Pick(p.rand("replace"), 5*second, 10*second)
 	}
 	return virtual.Pick(p.rand("replace"), 5*second, 15*second, time.Minute)

@@ -52,6 +52,9 @@ func run(t *testing.T, p *plan) {
 		w := &world{plan: p, t: t, c: c, log: log, began: c.Began(), restored: map[string]func() func(*client, string){}}
 		w.run()
 	})
+	if p.on["absence"] {
+		t.Logf("%d replicas were parked, and %d of them reused", log.count("the removed replica is parked"), log.count("starts from the parked one"))
+	}
 }
 
 func (w *world) run() {
@@ -266,6 +269,12 @@ func (b *logBuffer) Write(line []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.lines.Write(line)
+}
+
+func (b *logBuffer) count(text string) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return bytes.Count(b.lines.Bytes(), []byte(text))
 }
 
 func (b *logBuffer) keepIfFailed(t *testing.T, seed uint64) {
