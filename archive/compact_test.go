@@ -39,12 +39,31 @@ func TestCompactHurriesAnArchiverWithALongInterval(t *testing.T) {
 	})
 }
 
+func TestCompactWaitsForAnArchiverWhoseStoreIsDown(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	simulate(t, 3, func(t *testing.T, r *rig) {
+		c := r.counter(r.Node(0), "orders")
+		r.archiveOn(1, r.store, archive.Options{})
+		r.count(c, 5*second)
+		r.failRequests(errDown)
+		r.count(c, second)
+		repaired := time.Now().Add(20 * second)
+		time.AfterFunc(time.Until(repaired), func() { r.store.SetHook(nil) })
+		r.compact(c, 30*second)
+		if early := time.Until(repaired); early > 0 {
+			t.Errorf("Compact has dropped the log %v before the archiver could copy it", early)
+		}
+		r.count(c, 10*second)
+		r.expect(r.Node(0), c, time.Now().Add(-2*second))
+	})
+}
+
 func TestCompactAfterArchivingHasStopped(t *testing.T) {
 	long.Medium(t)
 	t.Parallel()
 	for name, interrupt := range map[string]func(r *rig, stop func()){
-		"Run has returned":  func(_ *rig, stop func()) { stop() },
-		"the store is down": func(r *rig, _ func()) { r.failRequests(errDown) },
+		"Run has returned": func(_ *rig, stop func()) { stop() },
 		"its node has crashed and restarted": func(r *rig, _ func()) {
 			r.Crash(1)
 			r.Restart(1)
@@ -60,7 +79,6 @@ func TestCompactAfterArchivingHasStopped(t *testing.T) {
 				r.compact(c, 15*second)
 
 				stop()
-				r.store.SetHook(nil)
 				r.archiveOn(2, r.store, archive.Options{})
 				r.count(c, 10*second)
 				r.expect(r.Node(0), c, time.Now().Add(-2*second))

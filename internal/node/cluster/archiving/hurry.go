@@ -9,7 +9,8 @@ import (
 )
 
 // A Compact must drop log that an archive still pins. A working archiver is asked for early rounds, so that it loses
-// nothing. Without one, the pin goes: no moment is being archived anyway, and the next archiver writes a new base.
+// nothing, and one that retries after a failure is waited for. Without either, the pin goes: no moment is being
+// archived anyway, and the next archiver writes a new base.
 
 const (
 	// HurriedInterval is the shortest time between two rounds that a Compact causes.
@@ -49,8 +50,9 @@ func (s *Service) workersToHurry(g id.Group) (workers []worker) {
 		}
 		node, _ := s.Peers.Known(a.node)
 		isWorking := a.worker != "" && node.Alive && !a.isSilent(now)
+		isRetrying := a.failure != "" && !a.isSilent(now)
 		switch {
-		case !isWorking && now.Sub(a.worked) >= releaseAfter:
+		case !isWorking && !isRetrying && now.Sub(a.worked) >= releaseAfter:
 			s.Log.Info("no archiver works, so a Compact drops log that is not archived; the structure will be archived in full again", "structure", g.Structure.String())
 			delete(a.pins, g)
 			_, _ = s.pinLocked(g) // a replica that is gone has no pin
