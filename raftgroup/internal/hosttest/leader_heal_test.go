@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/replica"
 )
 
 // leadNode returns the leader of a group, and its status; the newest, where an
@@ -146,6 +147,8 @@ func TestDeadVoterIsReplaced(t *testing.T) {
 				}
 				// Whoever hears from it says so: it does not have to find out by itself.
 				c.Wait(5*time.Second, "the old replica removed", func() bool { return !holds(dead, s) })
+				c.Wait(time.Second, "the old replica parked", func() bool { return isParked(t, dead) })
+				time.Sleep(replica.ParkTime + time.Minute)
 				if groups, err := dead.Snapshots.Groups(); err != nil || len(groups) > 0 {
 					t.Fatalf("snapshots left: %v, %v", groups, err)
 				}
