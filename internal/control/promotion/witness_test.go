@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/transport"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 func TestWhatEndsTheWait(t *testing.T) {
@@ -39,6 +40,30 @@ func TestWhatEndsTheWait(t *testing.T) {
 	} {
 		if got := conclude(c.witnesses, c.isStrict); got != c.want {
 			t.Errorf("%s: finding %d, want %d", name, got, c.want)
+		}
+	}
+}
+
+func TestWhenTheOtherSiteCanHaveTheCatalog(t *testing.T) {
+	t.Parallel()
+	self, far := id.Node{1}, id.Node{2}
+	here, there := map[id.Replica]id.Node{1: self}, map[id.Replica]id.Node{2: far}
+	for name, c := range map[string]struct {
+		promotions uint32
+		catalog    api.GroupStatus
+		want       bool
+	}{
+		"the catalog is only here":     {0, api.GroupStatus{Voters: here}, false},
+		"only here, after a promotion": {1, api.GroupStatus{Voters: here}, true},
+		"a voter there":                {0, api.GroupStatus{Voters: there}, true},
+		"a learner there":              {0, api.GroupStatus{Voters: here, Learners: there}, true},
+		"a former voter there":         {0, api.GroupStatus{Voters: here, Outgoing: there}, true},
+		"no copy of the catalog":       {0, api.GroupStatus{}, true},
+		"the copy is replaying":        {0, api.GroupStatus{Voters: here, Applied: 1, Commit: 2}, true},
+		"the copy has stopped running": {0, api.GroupStatus{Voters: here, Failed: true}, true},
+	} {
+		if got := mayHaveCatalogElsewhere(c.promotions, &c.catalog, func(node id.Node) bool { return node == self }); got != c.want {
+			t.Errorf("%s: %t, want %t", name, got, c.want)
 		}
 	}
 }

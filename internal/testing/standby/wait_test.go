@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
@@ -229,6 +230,25 @@ func TestPromotedSiteRestartsWithoutTheOldOne(t *testing.T) {
 		s.settle()
 		restartWhole()
 		s.put(s.open(5, "m"), "k", 6)
+	})
+}
+
+// A node has run for a while with a mistyped data center. Its replicas have been replaced, and nothing was promoted.
+func TestFormerNodeElsewhereHoldsNobodyUp(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	opt := virtual.Options{Nodes: 4, Tick: 20 * time.Second, Configure: func(i int, cfg *copycat.Config) { cfg.DataCenter = "aaab"[i:][:1] }}
+	virtual.Run(t, opt, func(t *testing.T, c *virtual.Cluster) {
+		s := sites{c, t, 3}
+		s.put(s.open(0, "m"), "k", 1)
+		time.Sleep(20 * time.Second)
+		s.Stop(3)
+		time.Sleep(3 * time.Minute)
+		for node := range 3 {
+			s.Crash(node)
+		}
+		s.startAll(0, 1, 2)
+		s.put(s.open(0, "m"), "k", 2)
 	})
 }
 
