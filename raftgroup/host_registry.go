@@ -129,7 +129,8 @@ func (reg *registry) runsAgain(g *replica.Replica) *replica.Replica {
 	reg.host.mu.Lock()
 	defer reg.host.mu.Unlock()
 	for _, o := range reg.replicasLocked() {
-		if isSame := o.Key() == g.Key() && o.ID() == g.ID(); isSame && o.LocalID() == g.LocalID() && o != g {
+		isSame := o.Key() == g.Key() && o.ID() == g.ID() && o.LocalID() == g.LocalID()
+		if isSame && o != g {
 			return o
 		}
 	}

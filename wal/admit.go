@@ -12,7 +12,8 @@ const (
 )
 
 func (s shortage) refuses(u *Update) bool {
-	return len(u.Entries) > 0 && (s == exhausted || s == belowReserve && !u.UseReserve)
+	lacksSpace := s == exhausted || s == belowReserve && !u.UseReserve
+	return len(u.Entries) > 0 && lacksSpace
 }
 
 // admit validates one update and adds its frame to the batch.
