@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
@@ -84,6 +85,31 @@ func TestOversizedChannelStateIsRefused(t *testing.T) {
 			expectOnErrors(t, errs, copycat.ErrExistingData)
 			_, delivered := <-commits
 			rig.Equal(t, delivered, false)
+		}
+	})
+}
+
+// The structure has no snapshot, so each state is far larger than the base that it restores.
+func TestStateFromTheLogIsNoExistingData(t *testing.T) {
+	long.Medium(t)
+	simulate(t, 4, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		kept := &tape{}
+		home := rig.Must(openTape(ctx, c.Node(0), tapeInMemory{kept}))(t)
+		for len(kept.content()) < oversized {
+			rig.Must(home.Propose(ctx, make([]byte, 1_000_000)))(t)
+		}
+		rig.Is(t, home.Unsubscribe(ctx), nil)
+		rig.Must(openTape(ctx, c.Node(0), tapeInMemory{kept}))(t)
+		rig.Must(openTape(ctx, c.Node(2), tapeOf(1<<20)))(t) // a crash has interrupted its Restore
+
+		c.Crash(1)
+		state := []byte(kept.content())
+		for _, cc := range []copycat.CopyCat{c.Start(1), c.Node(3)} {
+			_, commits, errs, _, err := cc.SubscribeToDataStructure(tapeID, func() ([]byte, error) { return state, nil })
+			rig.Is(t, err, nil)
+			if _, delivered := <-commits; !delivered {
+				t.Errorf("a copy on channels is refused: %v", <-errs)
+			}
 		}
 	})
 }

@@ -27,7 +27,7 @@ var (
 	ErrPromotionRefused = errors.New("promotion refused")
 
 	ErrExistingData = errors.New("the subscriber has data that the structure lacks, and that data is unchanged " +
-		"(import it with copycat.CreateFromSnapshot, after deleting the structure if that was started empty; or start without the data)")
+		"(if it is only a copy, start without it; otherwise import it with copycat.CreateFromSnapshot, under a new name if the structure is in use)")
 )
 
 // ErrNoBase means that a structure exists, but no subscriber has given it an initial state.

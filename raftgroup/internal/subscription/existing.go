@@ -1,16 +1,19 @@
 package subscription
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Loading the structure's state replaces whatever a subscriber holds, so a subscriber with data of its own is refused.
 //
 // A Durable without a position is empty, was interrupted in Restore, or has data that the structure never had. Its bytes
-// are opaque, but only in the last case is it much larger than the state that would replace it. The same comparison
+// are opaque, but only in the last case is it much larger than the structure's snapshot and log. The same comparison
 // protects a state machine whose initial state is too large for a base.
 //
 // A channel subscriber may keep a copy of the structure on disk. It is refused only if its state is too large for a base,
@@ -18,6 +21,9 @@ import (
 
 // existingSlack is how much an empty database may write beyond the structure's state, for its headers and its schema.
 const existingSlack = 64 << 10
+
+// currentPatience bounds the wait for a replica that lags, and currentPoll is the time between two looks at it.
+const currentPatience, currentPoll = 30 * time.Second, 10 * time.Millisecond
 
 var errLarger = errors.New("the state is larger than its replacement")
 
@@ -40,13 +46,49 @@ func (m *machine) protectExisting(size int64) {
 		return
 	}
 	m.unverified = false
-	limit := sizeLimit(size + existingSlack)
-	switch err := m.captureTo(&limit); {
-	case limit < 0:
+	isLarger, err := m.exceeds(size)
+	if isLarger { // the log after that state may have brought the rest
+		if stored := m.currentStatus().Bytes; stored > size {
+			size = stored
+			isLarger, err = m.exceeds(size)
+		}
+	}
+	switch {
+	case isLarger:
 		m.refuseExisting(fmt.Errorf("its Capture writes more than the %d bytes that would replace it", size))
 	case err != nil && size == 0:
 		m.refuseExisting(fmt.Errorf("the structure is empty, and the subscriber may not be: %w", err))
 	}
+}
+
+// exceeds reports whether Capture writes much more than size bytes. The error is that of Capture.
+func (m *machine) exceeds(size int64) (bool, error) {
+	limit := sizeLimit(size + existingSlack)
+	err := m.captureTo(&limit)
+	return limit < 0, err
+}
+
+// currentStatus returns the replica's status once that has caught up. Without a quorum it returns what the replica knows.
+func (l *link) currentStatus() *api.GroupStatus {
+	g := l.source()
+	if g == nil {
+		return &api.GroupStatus{}
+	}
+	if l.manual {
+		return g.Status()
+	}
+	ctx, cancel := context.WithTimeout(l.env.Ctx, currentPatience)
+	defer cancel()
+	for point, err := g.ReadIndex(ctx); err == nil && g.Status().Applied < point.Index; {
+		select {
+		case <-time.After(currentPoll):
+		case <-ctx.Done():
+			return g.Status()
+		case <-l.stop:
+			return g.Status()
+		}
+	}
+	return g.Status()
 }
 
 func (m *machine) refuseExisting(evidence error) {
@@ -65,15 +107,21 @@ func (dl *delivery) hasOwnMachine() bool { return dl.machine != nil && dl.machin
 // noteOversized takes the error of an initial state that is too large for a base, or nil. forBase says that the structure had no base.
 func (dl *delivery) noteOversized(err error, forBase bool) {
 	dl.oversized = nil
-	switch g := dl.source(); {
+	switch {
 	case err == nil:
 	case dl.hasOwnMachine() && forBase:
 		dl.machine.refuseExisting(err)
 	case dl.hasOwnMachine():
 		dl.machine.unverified = true
-	case forBase || g != nil && g.Status().Commits == 0:
+	case forBase || dl.hasNoChanges():
 		dl.oversized = err
 	}
+}
+
+// hasNoChanges reports whether the structure has never had a change. It asks the leader only if the replica knows of none.
+func (l *link) hasNoChanges() bool {
+	g := l.source()
+	return g != nil && g.Status().Commits == 0 && l.currentStatus().Commits == 0
 }
 
 // beginBaseLoad makes the load of the base due, unless that would erase a channel subscriber's own state.
