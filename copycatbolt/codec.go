@@ -7,7 +7,6 @@ import (
 	jsonv2 "encoding/json/v2"
 	"fmt"
 	"maps"
-	"slices"
 
 	"github.com/copycat-replication/copycat"
 )
@@ -56,7 +55,7 @@ func (c changeCodec[C]) decode(data []byte) (C, error) {
 	return change, err
 }
 
-// checkSetFields is checkFields for the members that are not zero.
+// checkSetFields is checkFields for the members that are not null.
 func checkSetFields[C any](data []byte) error {
 	var tree any
 	decoder := json.NewDecoder(bytes.NewReader(data))
@@ -64,7 +63,7 @@ func checkSetFields[C any](data []byte) error {
 	if err := decoder.Decode(&tree); err != nil {
 		return err
 	}
-	dropZeroMembers(tree)
+	dropNullMembers(tree)
 	data, err := json.Marshal(tree)
 	if err != nil {
 		return err
@@ -77,18 +76,18 @@ func checkFields[C any](data []byte) error { return jsonv2.Unmarshal(data, new(C
 
 var strictJSON = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true))
 
-// dropZeroMembers removes the members that are zero or empty from decoded JSON, and reports whether the value itself is.
-// A newer version sends such a member for a field that it does not use yet.
-func dropZeroMembers(value any) (isZero bool) {
+// dropNullMembers removes the members that are null from decoded JSON. A newer version sends those for the kinds
+// of change that it does not mean. A zero value stays, because it may be what a pointer refers to.
+func dropNullMembers(value any) {
 	switch value := value.(type) {
 	case map[string]any:
-		maps.DeleteFunc(value, func(_ string, member any) bool { return dropZeroMembers(member) })
-		return len(value) == 0
+		maps.DeleteFunc(value, func(_ string, member any) bool { return member == nil })
+		for _, member := range value {
+			dropNullMembers(member)
+		}
 	case []any:
 		for _, element := range value {
-			dropZeroMembers(element)
+			dropNullMembers(element)
 		}
-		return len(value) == 0
 	}
-	return slices.Contains([]any{nil, false, "", json.Number("0")}, value)
 }

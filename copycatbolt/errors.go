@@ -12,7 +12,7 @@ var (
 )
 
 // ErrUnknownChange means that this version of the program cannot decode a committed change, or lacks one of its JSON fields
-// that is set. An Apply function can return it too, for a kind of change that a newer version may know.
+// that is not null. An Apply function can return it too, for a kind of change that a newer version may know.
 // It is no rejection: the copy stops before that change, and continues there once a version runs that knows it.
 var ErrUnknownChange = errors.New("this version of the program does not know the change")
 

@@ -245,12 +245,15 @@ func TestChangeWithAnUnknownFieldIsNotApplied(t *testing.T) {
 	check(t, err)
 	for text, isKnown := range map[string]bool{
 		`{"Key":"a"}`: true,
-		`{"Key":"a","TTL":0,"Tags":[],"Owner":{"Name":""},"List":[{"N":9007199254740993,"M":null}]}`: true,
-		`{"Key":"a","TTL":5}`:             false,
-		`{"Key":"a","Tags":[0]}`:          false,
-		`{"Key":"a","List":[{"M":true}]}`: false,
-		`{"Key":5}`:                       false,
-		`{"Key":"a"`:                      false,
+		`{"Key":"a","Reset":null,"List":[{"N":9007199254740993,"M":null}]}`: true,
+		`{"Key":"a","Reset":{"To":0}}`:                                      false,
+		`{"Key":"a","Reset":{}}`:                                            false,
+		`{"Key":"a","TTL":0}`:                                               false,
+		`{"Key":"a","TTL":5}`:                                               false,
+		`{"Key":"a","Tags":[0]}`:                                            false,
+		`{"Key":"a","List":[{"M":true}]}`:                                   false,
+		`{"Key":5}`:                                                         false,
+		`{"Key":"a"`:                                                        false,
 	} {
 		if got, err := codec.decode([]byte(text)); (err == nil) != isKnown || isKnown && got.Key != "a" {
 			t.Errorf("%s: %+v, %v", text, got, err)
