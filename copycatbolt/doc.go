@@ -31,5 +31,9 @@
 // After a promotion, a recovery or an undo, the file may have changes that the cluster has discarded. It is replaced
 // too, and remains as PATH.replaced until you delete it or that happens again.
 //
+// Each open file reserves its size plus 64 GiB of address space, which takes no memory. Once the file outgrows that, a
+// write may have to wait for a snapshot or a long View, until the next restart. While a snapshot is written, bbolt
+// cannot reuse pages, so the file may grow.
+//
 // Windows cannot rename over an open file, so there Open fails with errors.ErrUnsupported.
 package copycatbolt

@@ -1,44 +1,39 @@
-// Command hello appends one word to a replicated text and prints the text. It is the README's example.
+// Command hello adds to a replicated counter once a second. The README and docs/guide/getting-started.md begin with it.
 package main
 
 import (
-	"bytes"
+	"context"
 	"flag"
 	"fmt"
 	"log"
+	"log/slog"
 	"os"
+	"time"
 
 	"github.com/copycat-replication/copycat"
 )
 
 func main() {
-	config := copycat.DefaultConfig() // without peers, a one-node cluster in ./copy-cat-db
+	ctx, config := context.Background(), copycat.DefaultConfig()
+	config.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	check(config.ParseFlags(flag.CommandLine, os.Args[1:]))
-	cc, err := copycat.NewCopyCat(config)
+	if flag.NArg() > 0 {
+		log.Fatalf("unexpected argument %q", flag.Arg(0))
+	}
+	cc, err := copycat.NewCopyCat(config) // without peers, a one-node cluster
 	check(err)
 	defer cc.Shutdown()
 
-	var text []byte // the replicated data structure
-	provider := func() ([]byte, error) { return bytes.Clone(text), nil }
-	proposeCh, commitCh, errorCh, loadSnapshot, err :=
-		cc.SubscribeToDataStructureWithStringID("01KDH2T7Y3M8QW5ZB0RX4NC6VE", provider)
+	visits, err := copycat.TypedMachine[int, int, int]{
+		Apply: func(total *int, delta int, _ copycat.Commit) int { *total += delta; return *total },
+	}.Subscribe(ctx, cc, copycat.NamedID("visits"))
 	check(err)
 
-	proposeCh <- []byte("meow ")
-	close(proposeCh) // unsubscribes once the change is delivered
-
-	for change := range commitCh { // every subscriber's changes, in one order
-		if change != nil {
-			text = append(text, change...)
-		} else { // nil: replace the state
-			text, err = loadSnapshot()
-			check(err)
-		}
+	for range time.Tick(time.Second) {
+		total, err := visits.Propose(ctx, 1) // returns once a majority has the change on disk
+		check(err)
+		fmt.Println("visit", total, config.NodeName)
 	}
-	for err := range errorCh {
-		log.Print(err)
-	}
-	fmt.Println(string(text))
 }
 
 func check(err error) {

@@ -17,7 +17,7 @@ import (
 )
 
 // shellCommand finds the commands in a page's indented blocks, with their continuation lines.
-var shellCommand = regexp.MustCompile(`(?m)^    ((?:go|copycat|kvstore|\./distmap|\./store|\./ticks|export|kill|curl|kubectl|docker|systemctl|sysctl|modprobe|ssh|mkdir|set|gunzip|COPYCAT_\w+=\S+) (?:.*\\\n)*.*)$`)
+var shellCommand = regexp.MustCompile(`(?m)^    ((?:go|copycat|kvstore|\./distmap|\./store|\./hello|export|kill|curl|kubectl|docker|systemctl|sysctl|modprobe|ssh|mkdir|set|gunzip|COPYCAT_\w+=\S+) (?:.*\\\n)*.*)$`)
 
 // notRun has the beginnings of the commands that no script runs, and why.
 var notRun = map[string]string{

@@ -232,12 +232,14 @@ func TestGoBlocksAreCompiled(t *testing.T) {
 	}
 }
 
-// TestReadmeBeginsWithAWholeProgram checks that a reader can paste the first sample.
+// TestReadmeBeginsWithAWholeProgram checks that a reader can paste the first sample, and meets it again in getting started.
 func TestReadmeBeginsWithAWholeProgram(t *testing.T) {
 	t.Parallel()
 	_, program, _ := strings.Cut(readFile(t, "examples/hello/main.go"), "\n")
-	if _, rest, _ := strings.Cut(readFile(t, "README.md"), "```go\n"); !strings.HasPrefix(rest, program+"```") {
-		t.Error("the README's first Go block is not all of examples/hello/main.go")
+	for _, page := range []string{"README.md", "docs/guide/getting-started.md"} {
+		if _, rest, _ := strings.Cut(readFile(t, page), "```go\n"); !strings.HasPrefix(rest, program+"```") {
+			t.Errorf("%s: the first Go block is not all of examples/hello/main.go", page)
+		}
 	}
 }
 

@@ -4,9 +4,10 @@ keygen='{{doc $page "keygen"}}'
 in_clone ${keygen/cluster.key/$top/cluster.key}
 test -s cluster.key
 {{/* The program keeps its data in the working directory, so it runs here instead of in the clone. */}}
-for want in 'meow ' 'meow meow '; do
-	test "$(GOFLAGS="${GOFLAGS-} '-exec=env -C $PWD'" in_clone {{doc $page "examples/hello"}})" = "$want"
-done
+{{/* It ends with SIGPIPE once head has exited. */}}
+first_visit() { GOFLAGS="${GOFLAGS-} '-exec=env -C $PWD'" in_clone {{doc $page "examples/hello"}} | head -n 1 | cut -d ' ' -f 2; }
+test "$(first_visit)" = 1
+test "$(first_visit)" -gt 1
 
 {{/* The program is built into this directory instead of the clone. */}}
 GOFLAGS="${GOFLAGS-} -o=$PWD/distmap" in_clone {{doc $page "go build"}}

@@ -1,12 +1,12 @@
 # online
 ln -s "$ROOT" copycat
-mkdir ticks && cd ticks
+mkdir hello && cd hello
 program_of docs/guide/getting-started.md >main.go
 {{doc "docs/guide/getting-started.md" "go mod init"}}
 {{doc "docs/guide/getting-started.md" "go mod edit"}}
 {{doc "docs/guide/getting-started.md" "go mod tidy"}}
 {{doc "docs/guide/getting-started.md" "go build"}}
-test -x ticks
+test -x hello
 go vet .
 
 {{doc "docs/reference/cli.md" "go mod edit"}}
