@@ -1,7 +1,10 @@
 package queue
 
 import (
+	"bytes"
 	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -56,4 +59,79 @@ func TestPutOnceRefusesTooManyKeys(t *testing.T) {
 	}
 	rig.Is(t, put(base.MaxRememberedKeys).err, ErrFull)
 	rig.Equal(t, put(0).item.id, 1)
+}
+
+// rememberKeys adds the keys with the IDs from first to last. The window of each ends at its ID, and every 100th is queued.
+func rememberKeys(m *machine, first, last uint64) {
+	for id := first; id <= last; id++ {
+		m.keys.insert(numberedKey(id))
+	}
+}
+
+func numberedKey(id uint64) onceKey {
+	k := onceKey{id: id, until: int64(id), queued: id%100 == 0}
+	binary.BigEndian.PutUint64(k.hash[:], rand.NewPCG(id, 0).Uint64())
+	return k
+}
+
+type countedDeletions struct {
+	base.Tree[onceKey]
+	count *int
+}
+
+func (c countedDeletions) DeleteMin() (onceKey, bool) {
+	*c.count++
+	return c.Tree.DeleteMin()
+}
+
+func captured(t *testing.T, m *machine) []byte {
+	var snapshot bytes.Buffer
+	rig.Is(t, rig.Must(base.NewReplica(format, m).Capture())(t)(&snapshot), nil)
+	return snapshot.Bytes()
+}
+
+func TestForgettingMostKeysDeletesNoneSingly(t *testing.T) {
+	const keys = 4000
+	for now, wantDeletions := range map[uint64]int{100: 99, keys - 100: 0, keys: 0} {
+		m, want, deletions := newMachine(), newMachine(), 0
+		rememberKeys(m, 1, keys)
+		m.keys.left = countedDeletions{m.keys.left, &deletions}
+		m.OnTimer(copycat.Commit{Time: time.Unix(0, int64(now))})
+		rig.Equal(t, deletions, wantDeletions)
+
+		for id := uint64(1); id <= keys; id++ {
+			k := numberedKey(id)
+			_, remembered := m.keys.get(k.hash)
+			if rig.Equal(t, remembered, k.queued || id > now); remembered {
+				want.keys.insert(k)
+			}
+		}
+		rig.Equal(t, m.Digest(), want.Digest())
+		rig.Equal(t, m.NextDeadline(), want.NextDeadline())
+		rig.Equal(t, captured(t, m), captured(t, want))
+	}
+}
+
+// Release 0.14 gives the same results.
+func TestRememberedKeysKeepTheirSnapshotAndDigest(t *testing.T) {
+	m := newMachine()
+	rememberKeys(m, 1, 4000)
+	m.OnTimer(copycat.Commit{Time: time.Unix(0, 3500)})
+	rig.Equal(t, fmt.Sprintf("%x %x", m.Digest(), base.Hash("", captured(t, m))), "71404901e0546ac4 f8b36cbd00568f68")
+}
+
+// BenchmarkForgetKeys measures how long a queue stalls when the windows of many keys end together.
+func BenchmarkForgetKeys(b *testing.B) {
+	for _, percent := range []int64{10, 70, 100} {
+		b.Run(fmt.Sprint("percent=", percent), func(b *testing.B) {
+			for b.Loop() {
+				b.StopTimer()
+				m := newMachine()
+				rememberKeys(m, 1, base.MaxRememberedKeys)
+				m.Capture() // as in a running queue, a snapshot has shared the trees' nodes
+				b.StartTimer()
+				m.OnTimer(copycat.Commit{Time: time.Unix(0, base.MaxRememberedKeys*percent/100)})
+			}
+		})
+	}
 }
