@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -79,4 +80,66 @@ func putBesideSmallOnes(b *testing.B, m *Map[string], value string) (took, slowe
 	}
 	writer.Wait()
 	return took, slowest
+}
+
+type document struct{ Text string }
+
+// bytesPerEvent returns the bytes that a watcher allocates for an overwrite of a value.
+func bytesPerEvent[T any](t *testing.T, stored string) uint64 {
+	values, err := base.NewValues[T](nil)
+	check(t, err)
+	m, record := &Map[T]{values: values}, kvstate.NewRecord(kvstate.Meta{}, []byte(stored))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	check(t, errorOf(m.event(kvstate.Event{Before: record, After: record})))
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+func TestWatcherCopiesOnlyWhatItCanChange(t *testing.T) {
+	const size = 4 << 20
+	text := strings.Repeat("v", size)
+	equal(t, bytesPerEvent[string](t, text)/size, 0)
+	equal(t, bytesPerEvent[[]byte](t, text)/size, 2)
+	equal(t, bytesPerEvent[document](t, `{"Text":"`+text+`"}`)/size, 2)
+}
+
+// scribbler decodes itself, and overwrites its input.
+type scribbler struct{}
+
+func (*scribbler) UnmarshalJSON(data []byte) error {
+	clear(data)
+	return nil
+}
+
+func TestDecodingMethodCannotAlterARecord(t *testing.T) {
+	values, err := base.NewValues[[]scribbler](nil)
+	check(t, err)
+	record := kvstate.NewRecord(kvstate.Meta{}, []byte("[1]"))
+	check(t, errorOf((&Map[[]scribbler]{values: values}).entry("key", record)))
+	equal(t, record.Value(), "[1]")
+}
+
+// BenchmarkPutBesideWatchers overwrites a value of 4 MiB that 50 watchers receive, on one node.
+func BenchmarkPutBesideWatchers(b *testing.B) {
+	text := strings.Repeat("v", 4<<20)
+	b.Run("string", func(b *testing.B) { putBesideWatchers(b, text) })
+	b.Run("bytes", func(b *testing.B) { putBesideWatchers(b, []byte(text)) })
+	b.Run("struct", func(b *testing.B) { putBesideWatchers(b, document{text}) })
+}
+
+func putBesideWatchers[T any](b *testing.B, value T) {
+	c := copycattest.StartCluster(b, 1, func(c *copycat.Config) { c.Logger = slog.New(slog.DiscardHandler) })
+	m := open[T](b, c.Nodes[0], WithMaxValueBytes(6<<20))
+	check(b, errorOf(m.Put(b.Context(), "large", value)))
+	b.ReportAllocs()
+	for b.Loop() {
+		var watchers sync.WaitGroup
+		for range 50 {
+			events := m.Watch(b.Context(), Key("large"), 0)
+			watchers.Go(func() { take(b, events, 1) })
+		}
+		check(b, errorOf(m.Put(b.Context(), "large", value)))
+		watchers.Wait()
+	}
 }

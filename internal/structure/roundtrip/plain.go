@@ -13,6 +13,9 @@ func survives(t reflect.Type, data []byte) bool {
 	return !mayHaveReplaced(data) && isPlain(t)
 }
 
+// IsPlain reports whether a type is plain. Among other things, no part of it has its own methods for JSON or text.
+func IsPlain[T any]() bool { return isPlain(reflect.TypeFor[T]()) }
+
 var plainTypes sync.Map // from reflect.Type to bool
 
 // isPlain reports whether invalid UTF-8 is the only way in which JSON can alter a value of a type.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
-	"strings"
+	"unsafe"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/structure/roundtrip"
@@ -102,13 +102,13 @@ func (v Values[T]) Decode(stored []byte) (T, error) {
 	return v.decode(stored)
 }
 
-// DecodeString is Decode for bytes that are stored in a string. It copies them once. A codec gets nil for an empty
-// value, as it does from a decoded protobuf message.
+// DecodeString is Decode for bytes that are stored in a string. A value of type string shares their memory, which
+// nobody can change. A codec gets nil for an empty value, as it does from a decoded protobuf message.
 func (v Values[T]) DecodeString(stored string) (value T, _ error) {
 	if !v.custom {
 		switch target := any(&value).(type) {
 		case *string:
-			*target = strings.Clone(stored)
+			*target = stored
 			return value, nil
 		case *[]byte:
 			*target = []byte(stored)
@@ -117,6 +117,9 @@ func (v Values[T]) DecodeString(stored string) (value T, _ error) {
 	}
 	if stored == "" {
 		return v.decode(nil)
+	}
+	if !v.custom && roundtrip.IsPlain[T]() { // only encoding/json sees the bytes, and it neither changes nor keeps them
+		return v.decode(unsafe.Slice(unsafe.StringData(stored), len(stored)))
 	}
 	return v.decode([]byte(stored))
 }
