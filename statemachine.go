@@ -76,6 +76,20 @@ type Subscription struct {
 	id     ID
 	sub    engineSubscription
 	frozen *health.FrozenReads // nil if the state machine refuses reads by itself once it has stopped
+	typed  completenessChecker // nil except for a TypedMachine
+}
+
+type completenessChecker interface{ CheckComplete() error }
+
+// afterWait fails a read whose wait has ended on an incomplete copy of a TypedMachine.
+func (s *Subscription) afterWait(waitErr error) error {
+	if waitErr != nil || s.typed == nil {
+		return waitErr
+	}
+	if err := s.typed.CheckComplete(); err != nil {
+		return fmt.Errorf("structure %s: %w", s.id, err)
+	}
+	return nil
 }
 
 // engineSubscription is a *raftgroup.Subscription. With a field of that type, every package that names CopyCat
@@ -188,7 +202,9 @@ func (s *Subscription) Send(ctx context.Context, change []byte) error {
 //
 // Under [WithReadDelay] it needs no round trip while reads continue. A change then counts as committed
 // once any subscriber has received it.
-func (s *Subscription) ReadBarrier(ctx context.Context) error { return s.sub.ReadBarrier(ctx) }
+func (s *Subscription) ReadBarrier(ctx context.Context) error {
+	return s.afterWait(s.sub.ReadBarrier(ctx))
+}
 
 // Errors hands out *ProposalError for what was sent by Send and is not committed, or
 // may not have been, and warnings; it is closed after the subscription has ended. When it is not read,

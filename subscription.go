@@ -106,9 +106,7 @@ func (r *subscribeRequest) subscribe(cc CopyCat, id *ID) (*Subscription, error) 
 		_ = sub.Unsubscribe(r.ctx) // it ends even if ctx has
 		return nil, fmt.Errorf("subscribe: %w", err)
 	}
-	if typed, ok := r.StateMachine.(completenessChecker); ok {
-		sub.sub = completeReads{sub.sub, typed, sub.id}
-	}
+	sub.typed, _ = r.StateMachine.(completenessChecker)
 	return sub, nil
 }
 
@@ -163,6 +161,9 @@ func (s *Subscription) Read(ctx context.Context, level ReadLevel) (err error) {
 		err = s.sub.ReadAtLeast(ctx, level.position)
 	} else {
 		err = s.sub.ReadFresh(ctx, level.staleness)
+	}
+	if level != LocalRead {
+		err = s.afterWait(err)
 	}
 	if err != nil || s.frozen == nil {
 		return err
@@ -239,4 +240,7 @@ func (a *api) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<-
 // ReadTime is ReadBarrier, and returns the log time at which the leader answered. All timers up to that
 // time have fired. The time is zero for a structure that does not use log time. A local read under
 // [WithReadDelay] returns a lower bound of the leader's present log time.
-func (s *Subscription) ReadTime(ctx context.Context) (time.Time, error) { return s.sub.ReadTime(ctx) }
+func (s *Subscription) ReadTime(ctx context.Context) (time.Time, error) {
+	now, err := s.sub.ReadTime(ctx)
+	return now, s.afterWait(err)
+}

@@ -1,18 +1,17 @@
 package copycat
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/structure/typed"
 )
 
 // ErrCodec means that a Codec could not encode or decode a value. It wraps the codec's error.
-var ErrCodec = errors.New("codec failed")
+var ErrCodec = fault.ErrCodec
 
 // ErrCopyIncomplete means that the copy of a TypedMachine has dropped a value or skipped a change that this version of the
 // program does not know, so that its answer could be wrong. The text names the field or the change. See TypedMachine.DiscardUnknown.
@@ -71,7 +70,7 @@ type TypedMachine[S, C, R any] struct {
 // Typed is the subscription of a TypedMachine. It is safe for concurrent use.
 type Typed[S, C, R any] struct {
 	*Subscription
-	machine *typedCopy[S, C, R]
+	machine *typed.Copy[S, C, R]
 }
 
 // Subscribe is SubscribeWith for a new copy of the state.
@@ -79,7 +78,7 @@ func (m TypedMachine[S, C, R]) Subscribe(ctx context.Context, cc CopyCat, id *ID
 	if m.Apply == nil {
 		return nil, fmt.Errorf("structure %s: TypedMachine.Apply: %w", id, ErrNoProvider)
 	}
-	machine := newTypedCopy(m)
+	machine := m.newCopy()
 	sub, err := SubscribeWith(ctx, cc, id, machine, opts...)
 	if err != nil {
 		return nil, err
@@ -87,101 +86,60 @@ func (m TypedMachine[S, C, R]) Subscribe(ctx context.Context, cc CopyCat, id *ID
 	return &Typed[S, C, R]{sub, machine}, nil
 }
 
+func (m TypedMachine[S, C, R]) newCopy() *typed.Copy[S, C, R] {
+	spec := typed.Spec[S, C, R]{
+		Apply: m.Apply, Initial: m.Initial, Digest: m.Digest, DiscardUnknown: m.DiscardUnknown,
+		StateCodec: cmp.Or(m.StateCodec, DefaultCodec[S]()), ChangeCodec: cmp.Or(m.ChangeCodec, DefaultCodec[C]()),
+	}
+	_, spec.StateIsJSON = spec.StateCodec.(JSONCodec[S])
+	_, spec.ChangeIsJSON = spec.ChangeCodec.(JSONCodec[C])
+	return typed.NewCopy(spec)
+}
+
 // Propose is Subscription.Propose. After ErrCodec the change has had no effect. ErrCopyIncomplete comes with
 // ErrNeverCommitted, or with ErrNoResult if the copy became incomplete while the change was being committed.
 func (t *Typed[S, C, R]) Propose(ctx context.Context, change C) (result R, err error) {
-	data, err := t.encode(change)
+	data, err := t.machine.Encode(change)
 	if err != nil {
 		return result, err
 	}
 	if err := t.machine.CheckComplete(); err != nil {
 		return result, &ProposalError{Structure: t.id, Proposal: data, Err: fmt.Errorf("%w: %w", ErrNeverCommitted, err)}
 	}
-	t.machine.proposing.Add(1)
-	defer t.machine.proposing.Add(-1)
+	t.machine.Proposing.Add(1)
+	defer t.machine.Proposing.Add(-1)
 	applied, err := t.sub.ProposeAndWait(ctx, data)
-	r, _ := applied.(typedResult[R])
-	if errors.Is(r.err, ErrCopyIncomplete) {
-		return result, &ProposalError{Structure: t.id, Proposal: data, Err: fmt.Errorf("%w: %w", ErrNoResult, r.err)}
+	r, _ := applied.(typed.Result[R])
+	if errors.Is(r.Err, ErrCopyIncomplete) {
+		return result, &ProposalError{Structure: t.id, Proposal: data, Err: fmt.Errorf("%w: %w", ErrNoResult, r.Err)}
 	}
-	return r.value, cmp.Or(err, r.err)
+	return r.Value, cmp.Or(err, r.Err)
 }
 
 // Send is Subscription.Send. After ErrCodec the change was not proposed.
 func (t *Typed[S, C, R]) Send(ctx context.Context, change C) error {
-	data, err := t.encode(change)
+	data, err := t.machine.Encode(change)
 	if err != nil {
 		return err
 	}
 	return t.sub.Send(ctx, data)
 }
 
-// encode refuses a change that the program cannot decode, which would make all its copies incomplete.
-func (t *Typed[S, C, R]) encode(change C) ([]byte, error) {
-	data, err := t.machine.spec.ChangeCodec.Encode(change)
-	if err != nil {
-		return nil, fmt.Errorf("%w: encode change: %w", ErrCodec, err)
-	}
-	if data == nil {
-		data = []byte{}
-	}
-	if _, isJSON := t.machine.spec.ChangeCodec.(JSONCodec[C]); !isJSON { // JSONCodec.Encode has decoded it already
-		_, err = t.machine.decode(bytes.Clone(data)) // a codec may work in place
-	}
-	return data, err
-}
-
 // View calls read once the state is as current as level requires. Changes wait meanwhile. read must
 // not change the state, keep references into it, or call t. The errors are those of Subscription.Read, and ErrCopyIncomplete.
-func (t *Typed[S, C, R]) View(ctx context.Context, level ReadLevel, read func(state S)) error {
+func (t *Typed[S, C, R]) View(ctx context.Context, level ReadLevel, read func(state S)) (err error) {
 	if read == nil {
 		return fmt.Errorf("%w: View needs a function", ErrInvalidOptions)
 	}
 	if err := t.Read(ctx, level); err != nil {
 		return err
 	}
-	t.machine.mu.RLock()
-	defer t.machine.mu.RUnlock()
-	if err := t.machine.CheckComplete(); err != nil && level != LocalRead { // a change may have followed the barrier
-		return fmt.Errorf("structure %s: %w", t.id, err)
-	}
-	read(t.machine.state)
-	return nil
-}
-
-type completenessChecker interface{ CheckComplete() error }
-
-// completeReads fails the reads of a TypedMachine's subscription, except local ones, if they end on an incomplete copy.
-type completeReads struct {
-	engineSubscription
-	machine completenessChecker
-	id      ID
-}
-
-func (r completeReads) after(waitErr error) error {
-	if err := r.machine.CheckComplete(); err != nil && waitErr == nil {
-		return fmt.Errorf("structure %s: %w", r.id, err)
-	}
-	return waitErr
-}
-
-func (r completeReads) ReadBarrier(ctx context.Context) error {
-	return r.after(r.engineSubscription.ReadBarrier(ctx))
-}
-
-func (r completeReads) ReadFresh(ctx context.Context, bound time.Duration) error {
-	return r.after(r.engineSubscription.ReadFresh(ctx, bound))
-}
-
-func (r completeReads) ReadAtLeast(ctx context.Context, p Position) error {
-	err := r.engineSubscription.ReadAtLeast(ctx, p)
-	if p == (Position{}) { // LocalRead
-		return err
-	}
-	return r.after(err)
-}
-
-func (r completeReads) ReadTime(ctx context.Context) (time.Time, error) {
-	now, err := r.engineSubscription.ReadTime(ctx)
-	return now, r.after(err)
+	t.machine.View(func(state *S) {
+		if incomplete := t.machine.CheckComplete(); incomplete != nil && level != LocalRead { // a change may have followed the barrier
+			err = fmt.Errorf("structure %s: %w", t.id, incomplete)
+			return
+		}
+		read(*state)
+	})
+	return err
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/ability"
 )
 
 type amount struct{ Cents int }
@@ -37,7 +39,7 @@ func TestTypedLossesOfAChangeAndAState(t *testing.T) {
 		for _, discard := range []bool{false, true} {
 			spec := summingAmounts
 			spec.DiscardUnknown = discard
-			m := newTypedCopy(spec)
+			m := spec.newCopy()
 			expect := func(after string, dropped, wrong bool) {
 				_, err := m.Capture()
 				if (m.Dropped() != nil) != dropped || (err != nil) != dropped || (m.CheckComplete() != nil) != wrong {
@@ -45,7 +47,7 @@ func TestTypedLossesOfAChangeAndAState(t *testing.T) {
 				}
 			}
 			restore := func(state string) {
-				if err := m.Restore(strings.NewReader(typedHeader + state)); err != nil {
+				if err := m.Restore(strings.NewReader(ability.TypedHeader + state)); err != nil {
 					t.Fatal(err)
 				}
 			}

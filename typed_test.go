@@ -8,6 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/internal/structure/typed"
 )
 
 func TestTypedMachine(t *testing.T) {
@@ -159,11 +162,13 @@ func checkCodec[T any](t *testing.T, value T, want string) {
 
 // Programs built with Go 1.26 have stored an escape sequence where they replaced a byte.
 func TestTypedBaseWithAnEscapedReplacementIsTheInitialState(t *testing.T) {
-	m := newTypedCopy(TypedMachine[[]string, int, int]{Initial: func() []string { return []string{"\xff", "\ufffd"} }})
-	err := m.Restore(strings.NewReader(typedHeader + `["\ufffd","` + "\ufffd" + `"]` + initialMark))
-	if err != nil || m.state[0] != "\xff" {
-		t.Errorf("the state is %+q, %v", m.state, err)
-	}
+	m := TypedMachine[[]string, int, int]{Initial: func() []string { return []string{"\xff", "\ufffd"} }}.newCopy()
+	err := m.Restore(strings.NewReader(ability.TypedHeader + `["\ufffd","` + "\ufffd" + `"]` + "\n"))
+	m.View(func(state *[]string) {
+		if err != nil || (*state)[0] != "\xff" {
+			t.Errorf("the state is %+q, %v", *state, err)
+		}
+	})
 }
 
 func TestDefaultCodec(t *testing.T) {
@@ -204,22 +209,24 @@ func TestTypedResultBelongsToTheCaller(t *testing.T) {
 }
 
 func TestTypedResultIsClonedOnlyForACaller(t *testing.T) {
-	m := newTypedCopy(TypedMachine[int, int, *int]{Apply: func(n *int, add int, _ Commit) *int { *n += add; return n }})
+	m := TypedMachine[int, int, *int]{Apply: func(n *int, add int, _ Commit) *int { *n += add; return n }}.newCopy()
 	apply := func() *int {
-		first, _ := m.Apply(1, [][]byte{[]byte("1"), []byte("1")})[0].(typedResult[*int])
-		return first.value
+		first, _ := m.Apply(1, [][]byte{[]byte("1"), []byte("1")})[0].(typed.Result[*int])
+		return first.Value
 	}
-	if apply() != &m.state {
+	var own *int
+	m.View(func(state *int) { own = state })
+	if apply() != own {
 		t.Error("a result that nobody waits for is cloned")
 	}
-	if m.proposing.Add(1); *apply() != 3 {
+	if m.Proposing.Add(1); *apply() != 3 {
 		t.Error("a result shows the next change")
 	}
 }
 
 func TestTypedDefaultDigest(t *testing.T) {
 	digestAfter := func(spec TypedMachine[amount, amount, int], change string) string {
-		m := newTypedCopy(spec)
+		m := spec.newCopy()
 		m.Apply(1, [][]byte{[]byte(change)})
 		return string(m.StateDigest())
 	}

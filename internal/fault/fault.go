@@ -14,6 +14,7 @@ var (
 	ErrReadDelayTooShort = errors.New("the read delay is too short for local reads")
 
 	ErrClockSkew       = errors.New("clock skew")
+	ErrCodec           = errors.New("codec failed")
 	ErrConfig          = errors.New("invalid configuration")
 	ErrAddressInUse    = errors.New("address in use")
 	ErrListen          = errors.New("cannot listen")

@@ -1,8 +1,9 @@
-package copycat
+// Package typed is the state machine behind a copycat.TypedMachine. It decodes changes, encodes the state, and notes
+// the data that this version of the program does not know.
+package typed
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,20 +12,39 @@ import (
 	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/structure/roundtrip"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
-// typedCopy is the StateMachine behind a Typed.
-type typedCopy[S, C, R any] struct {
-	spec TypedMachine[S, C, R]
+// Codec is copycat.Codec.
+type Codec[T any] interface {
+	Encode(value T) ([]byte, error)
+	Decode(data []byte) (T, error)
+}
+
+// Spec is a copycat.TypedMachine whose codecs are set.
+type Spec[S, C, R any] struct {
+	Apply                     func(state *S, change C, c api.Commit) R
+	Initial                   func() S
+	StateCodec                Codec[S]
+	ChangeCodec               Codec[C]
+	Digest                    func(state *S) []byte
+	DiscardUnknown            bool
+	StateIsJSON, ChangeIsJSON bool // that codec is copycat.JSONCodec
+}
+
+// Copy is one subscriber's state.
+type Copy[S, C, R any] struct {
+	spec Spec[S, C, R]
 
 	mu    sync.RWMutex // guards state against View
 	state S
 
 	initial bool // state is what Initial returned
 
-	proposing atomic.Int32 // calls of Propose that wait for a result
+	Proposing atomic.Int32 // calls of Propose that wait for a result
 	mayShare  bool         // a result can refer to the state
 
 	json *roundtrip.StateCodec[S] // replaces a StateCodec that is JSONCodec
@@ -35,41 +55,40 @@ type typedCopy[S, C, R any] struct {
 }
 
 var (
-	_ ability.Dropper   = (*typedCopy[int, int, int])(nil)
-	_ ability.Discarder = (*typedCopy[int, int, int])(nil)
+	_ ability.Dropper   = (*Copy[int, int, int])(nil)
+	_ ability.Discarder = (*Copy[int, int, int])(nil)
 )
 
-func (m *typedCopy[S, C, R]) losses() *roundtrip.Losses {
+func (m *Copy[S, C, R]) losses() *roundtrip.Losses {
 	if m.spec.DiscardUnknown {
 		return &m.discarded
 	}
 	return &m.Losses
 }
 
-func (m *typedCopy[S, C, R]) HasDiscarded() bool { return m.discarded.Dropped() != nil }
+// HasDiscarded implements ability.Discarder.
+func (m *Copy[S, C, R]) HasDiscarded() bool { return m.discarded.Dropped() != nil }
 
-func newTypedCopy[S, C, R any](spec TypedMachine[S, C, R]) *typedCopy[S, C, R] {
+// NewCopy returns a copy with the initial state.
+func NewCopy[S, C, R any](spec Spec[S, C, R]) *Copy[S, C, R] {
 	if spec.Initial == nil {
 		spec.Initial = func() (zero S) { return zero }
 	}
-	spec.StateCodec, spec.ChangeCodec = cmp.Or(spec.StateCodec, DefaultCodec[S]()), cmp.Or(spec.ChangeCodec, DefaultCodec[C]())
-	m := &typedCopy[S, C, R]{spec: spec, state: spec.Initial(), initial: true, mayShare: roundtrip.HasReferences[R]()}
-	if _, isJSON := spec.StateCodec.(JSONCodec[S]); isJSON {
+	m := &Copy[S, C, R]{spec: spec, state: spec.Initial(), initial: true, mayShare: roundtrip.HasReferences[R]()}
+	if spec.StateIsJSON {
 		m.json, m.stateShape = roundtrip.NewStateCodec(m.state), roundtrip.ShapeOf[S]()
 	}
-	if _, isJSON := spec.ChangeCodec.(JSONCodec[C]); isJSON {
+	if spec.ChangeIsJSON {
 		m.changeShape = roundtrip.ShapeOf[C]()
 	}
 	return m
 }
 
-type typedResult[R any] struct {
-	value R
-	err   error
+// Result is what Apply returns for one change.
+type Result[R any] struct {
+	Value R
+	Err   error
 }
-
-// typedHeader begins each snapshot but an imported one.
-const typedHeader = ability.TypedHeader
 
 // initialMark follows the JSON of an initial state that JSON would alter. It is white space, which builds
 // without this check ignore.
@@ -77,24 +96,48 @@ const initialMark = "\n"
 
 // initialJSON encodes such a state as the structure's base. A copy whose Initial returns the same data uses
 // that, with its exact types. Any other copy decodes the base, so that all start from the creator's data.
-func (m *typedCopy[S, C, R]) initialJSON(state S) ([]byte, error) {
+func (m *Copy[S, C, R]) initialJSON(state S) ([]byte, error) {
 	data, err := m.json.EncodeUnchecked(&state)
 	return append(data, initialMark...), err
 }
 
-func (m *typedCopy[S, C, R]) decode(data []byte) (C, error) {
+// Encode refuses a change that the program cannot decode, which would make all its copies incomplete.
+func (m *Copy[S, C, R]) Encode(change C) ([]byte, error) {
+	data, err := m.spec.ChangeCodec.Encode(change)
+	if err != nil {
+		return nil, fmt.Errorf("%w: encode change: %w", fault.ErrCodec, err)
+	}
+	if data == nil {
+		data = []byte{}
+	}
+	if !m.spec.ChangeIsJSON { // JSONCodec.Encode has decoded it already
+		_, err = m.decode(bytes.Clone(data)) // a codec may work in place
+	}
+	return data, err
+}
+
+// View calls read while no change is applied.
+func (m *Copy[S, C, R]) View(read func(state *S)) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	read(&m.state)
+}
+
+func (m *Copy[S, C, R]) decode(data []byte) (C, error) {
 	change, err := m.spec.ChangeCodec.Decode(data)
 	if err != nil {
-		err = fmt.Errorf("%w: decode change: %w", ErrCodec, err)
+		err = fmt.Errorf("%w: decode change: %w", fault.ErrCodec, err)
 	}
 	return change, err
 }
 
-func (m *typedCopy[S, C, R]) Apply(first uint64, changes [][]byte) []any {
-	return m.ApplyCommit(Commit{First: first}, changes)
+// Apply implements copycat.StateMachine.
+func (m *Copy[S, C, R]) Apply(first uint64, changes [][]byte) []any {
+	return m.ApplyCommit(api.Commit{First: first}, changes)
 }
 
-func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
+// ApplyCommit implements copycat.CommitApplier.
+func (m *Copy[S, C, R]) ApplyCommit(c api.Commit, changes [][]byte) []any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.initial = false
@@ -106,12 +149,12 @@ func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 		}
 		change, err := m.decode(data)
 		m.losses().NoteChange(c.First, data, m.changeShape, err)
-		r := typedResult[R]{err: err}
+		r := Result[R]{Err: err}
 		if err == nil {
-			r.value, r.err = m.spec.Apply(&m.state, change, c), m.CheckComplete()
+			r.Value, r.Err = m.spec.Apply(&m.state, change, c), m.CheckComplete()
 		}
-		if m.mayShare && m.proposing.Load() > 0 { // now, because the next change may alter what the result refers to
-			r.value = roundtrip.Clone(r.value)
+		if m.mayShare && m.Proposing.Load() > 0 { // now, because the next change may alter what the result refers to
+			r.Value = roundtrip.Clone(r.Value)
 		}
 		results[i] = r
 		c.First++
@@ -119,16 +162,17 @@ func (m *typedCopy[S, C, R]) ApplyCommit(c Commit, changes [][]byte) []any {
 	return results
 }
 
-func (m *typedCopy[S, C, R]) Capture() (func(io.Writer) error, error) {
+// Capture implements copycat.StateMachine.
+func (m *Copy[S, C, R]) Capture() (func(io.Writer) error, error) {
 	if dropped := m.Dropped(); dropped != nil { // the engine asks only if a wrapper has hidden Dropped
-		return nil, fmt.Errorf("%w: %w", ErrCopyIncomplete, dropped)
+		return nil, fmt.Errorf("%w: %w", fault.ErrCopyIncomplete, dropped)
 	}
 	data, err := m.encodeState()
 	if err != nil {
-		return nil, fmt.Errorf("%w: encode state: %w", ErrCodec, err)
+		return nil, fmt.Errorf("%w: encode state: %w", fault.ErrCodec, err)
 	}
 	return func(w io.Writer) error {
-		if _, err := io.WriteString(w, typedHeader); err != nil {
+		if _, err := io.WriteString(w, ability.TypedHeader); err != nil {
 			return err
 		}
 		_, err := w.Write(data)
@@ -136,7 +180,7 @@ func (m *typedCopy[S, C, R]) Capture() (func(io.Writer) error, error) {
 	}, nil
 }
 
-func (m *typedCopy[S, C, R]) encodeState() ([]byte, error) {
+func (m *Copy[S, C, R]) encodeState() ([]byte, error) {
 	if m.json == nil {
 		return m.spec.StateCodec.Encode(m.state)
 	}
@@ -151,7 +195,7 @@ var errNoInitialState = errors.New("the structure began without a state, because
 	"and the data that Initial returns could rewrite history; leave that data out of Initial, and set it in Apply")
 
 // decodeState also reports whether the state is a result of Initial.
-func (m *typedCopy[S, C, R]) decodeState(encoded []byte) (state S, initial bool, err error) {
+func (m *Copy[S, C, R]) decodeState(encoded []byte) (state S, initial bool, err error) {
 	if m.json == nil {
 		state, err = m.spec.StateCodec.Decode(encoded)
 		return state, false, err
@@ -166,18 +210,19 @@ func (m *typedCopy[S, C, R]) decodeState(encoded []byte) (state S, initial bool,
 	return state, false, err
 }
 
-func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
+// Restore implements copycat.StateMachine.
+func (m *Copy[S, C, R]) Restore(from io.Reader) error {
 	data, err := io.ReadAll(from)
 	if err != nil {
 		return err
 	}
 	var state S
 	var initial bool
-	encoded, isTyped := bytes.CutPrefix(data, []byte(typedHeader))
+	encoded, isTyped := bytes.CutPrefix(data, []byte(ability.TypedHeader))
 	snapshot, isSnapshot := from.(ability.SnapshotReader)
 	if len(data) > 0 {
 		if !isTyped && isSnapshot && snapshot.Commits() > 0 { // an import replaces no changes
-			return fmt.Errorf("%w: the snapshot was not written by a TypedMachine", ErrCodec)
+			return fmt.Errorf("%w: the snapshot was not written by a TypedMachine", fault.ErrCodec)
 		}
 		state, initial, err = m.decodeState(encoded)
 	}
@@ -190,7 +235,7 @@ func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("%w: decode state: %w", ErrCodec, err)
+		return fmt.Errorf("%w: decode state: %w", fault.ErrCodec, err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -199,7 +244,8 @@ func (m *typedCopy[S, C, R]) Restore(from io.Reader) error {
 	return nil
 }
 
-func (m *typedCopy[S, C, R]) StateDigest() []byte {
+// StateDigest implements copycat.Digester.
+func (m *Copy[S, C, R]) StateDigest() []byte {
 	if m.spec.Digest != nil {
 		return m.spec.Digest(&m.state)
 	}
