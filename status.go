@@ -1,12 +1,14 @@
 package copycat
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/observe/health"
@@ -352,4 +354,65 @@ func nodeNames(members map[id.Replica]id.Node) []string {
 		names = append(names, members[r].String())
 	}
 	return names
+}
+
+// wireStatus is a Status as the command gets it.
+func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
+	out := nodestatus.Status{
+		Version: nodestatus.Version, NodeID: s.NodeID, Name: s.NodeName, ClusterID: s.ClusterID, Incarnation: s.Incarnation,
+		Address: s.CopyCatAddress, Gossip: s.GossipAddress, DataDir: s.DataDir, DataCenter: s.DataCenter, Rack: s.Rack,
+		Storage: nodestatus.Text(s.Storage), WrongCluster: nodestatus.Text(s.WrongCluster), Leaving: s.Leaving, LeaveWaits: s.LeaveWaits, Nodes: []nodestatus.Node{}, Structures: []nodestatus.Structure{},
+	}
+	out.Conditions = health.Wire(conditions)
+	if s.Archive != nil {
+		out.Archive = &nodestatus.Archive{Lag: s.Archive.Lag.Seconds(), Archiver: s.Archive.Archiver}
+	}
+	nodes := byNodeID(s.Nodes)
+	for _, o := range s.Nodes {
+		out.Nodes = append(out.Nodes, nodestatus.Node{
+			NodeID: o.NodeID, Name: o.NodeName, Address: o.CopyCatAddress, Gossip: o.GossipAddress,
+			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Leaving, NonVoting: o.NonVoting, Drained: o.Drained, Since: o.Since,
+			Level: new(o.FeatureLevel),
+		})
+	}
+	for _, g := range s.Structures {
+		one := nodestatus.Structure{
+			ID: g.ID.String(), Incarnation: g.Incarnation.String(), Catalog: g.Catalog, Replica: g.ReplicaID, Role: g.Role,
+			Interactive: g.Interactive, Leader: g.Leader, LeaderName: nodes[g.Leader].NodeName, LeaderDataCenter: g.LeaderDataCenter, Term: g.Term,
+			Commit: g.Commit, Applied: g.Applied, Lag: g.Lag, Commits: g.Commits, Snapshot: g.Snapshot, Sessions: g.Sessions,
+			QuorumLost: g.QuorumLost, Joint: g.Joint, Deleted: g.Deleted, LastError: nodestatus.Text(g.LastError),
+			Quiet: g.Quiet, Wished: g.Options.Voters, Waits: g.Waits, Members: []nodestatus.Member{}, Name: g.Name, Kind: g.Kind,
+			ReadDelay: g.Options.ReadDelay, Backlog: g.Backlog, VoterDataCenters: g.Options.VoterDataCenters,
+		}
+		one.Key, one.OldKeysOn = uint32(g.Key), g.OldKeysOn
+		for _, key := range g.OldKeys {
+			one.OldKeys = append(one.OldKeys, uint32(key))
+		}
+		if !g.Parent.IsZero() {
+			one.Parent = g.Parent.String()
+		}
+		for _, m := range g.Members {
+			member := nodestatus.Member{
+				Replica: m.ReplicaID, NodeID: m.NodeID, NodeName: nodes[m.NodeID].NodeName, DataCenter: m.DataCenter, Voter: m.Voter, Leader: m.Leader, Alive: m.Alive,
+				Missing: m.Missing.Seconds(), ReplacedIn: m.ReplacedIn.Seconds(), Lost: m.Lost, Fate: m.Fate,
+			}
+			if m.Known {
+				lag := m.Lag
+				member.Lag = &lag
+			}
+			one.Members = append(one.Members, member)
+		}
+		out.Structures = append(out.Structures, one)
+	}
+	for _, a := range s.SetAside {
+		kept := nodestatus.Kept{Replica: a.ReplicaID, Why: fmt.Sprintf("%s (%s at %d)", a.Why, a.File, a.Offset)}
+		if !a.ID.IsZero() {
+			kept.ID = a.ID.String()
+		}
+		out.SetAside = append(out.SetAside, kept)
+	}
+	for _, o := range s.Superseded {
+		out.Superseded = append(out.Superseded, nodestatus.Kept{ID: o.ID.String(), Incarnation: o.Incarnation.String()})
+	}
+	return out
 }

@@ -29,7 +29,7 @@ func RecordName(cc CopyCat, name string) error {
 		return err
 	}
 	if name == "" || len(name) > maxNameBytes {
-		return invalidOption("RecordName: the name has %d bytes, and must have 1 to %d", len(name), maxNameBytes)
+		return fmt.Errorf("%w: RecordName: the name has %d bytes, and must have 1 to %d", ErrInvalidOptions, len(name), maxNameBytes)
 	}
 	if err := n.CheckID(NamedID(name)); err != nil {
 		return err
@@ -138,15 +138,11 @@ func CreateFromSnapshot(ctx context.Context, cc CopyCat, id *ID, snapshot io.Rea
 
 // AlterDataStructure implements CopyCat.
 func (a *api) AlterDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
-	return a.alter(ctx, s, "", opts)
-}
-
-func (a *api) alter(ctx context.Context, s *ID, name string, opts []AllocationOption) error {
 	change, err := collect(opts)
 	if err := cmp.Or(a.node.CheckID(s), err); err != nil {
 		return err
 	}
-	return a.structures.Alter(ctx, s, name, change)
+	return a.structures.Alter(ctx, s, "", change)
 }
 
 // DeleteDataStructure implements CopyCat.

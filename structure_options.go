@@ -5,7 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
+	"github.com/copycat-replication/copycat/internal/structure/lifecycle"
 	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -15,13 +17,7 @@ import (
 type AllocationOption func(*allocation) error
 
 // allocation collects options.
-type allocation struct {
-	change      engine.OptionsChange
-	dataCenters int // WithDataCenterReplicas; 0: not given
-}
-
-// maxDataCenters bounds the voters of a group: each commit waits for a majority of them.
-const maxDataCenters = 9
+type allocation struct{ given nodestatus.Alteration }
 
 // WithDataCenterReplicas asks for a voter in each of n data centers, 1 to 9. A
 // group has an odd number of voters, so an even n gives one of them a second one.
@@ -31,12 +27,8 @@ const maxDataCenters = 9
 // stops writes. While there are nodes in fewer than n, Waits in the leader's status says so.
 func WithDataCenterReplicas(n int) AllocationOption {
 	return func(a *allocation) error {
-		if n < 1 || n > maxDataCenters {
-			return invalidOption("WithDataCenterReplicas(%d): must be 1 to %d", n, maxDataCenters)
-		}
-		a.dataCenters = n
-		a.set(engine.OptionDataCenters, func(o *engine.Options) { o.DataCenters = uint32(n) })
-		return nil
+		a.given.DataCenters = &n
+		return lifecycle.CheckOptions(a.given)
 	}
 }
 
@@ -47,11 +39,8 @@ func WithDataCenterReplicas(n int) AllocationOption {
 // centers of WithDataCenterReplicas is ErrInvalidOptions: to lower both, give both.
 func WithVoters(n int) AllocationOption {
 	return func(a *allocation) error {
-		if n < 1 || n > maxDataCenters || n%2 == 0 {
-			return invalidOption("WithVoters(%d): must be odd, 1 to %d", n, maxDataCenters)
-		}
-		a.set(engine.OptionVoters, func(o *engine.Options) { o.Voters = uint32(n) })
-		return nil
+		a.given.Voters = &n
+		return lifecycle.CheckOptions(a.given)
 	}
 }
 
@@ -60,16 +49,10 @@ func WithVoters(n int) AllocationOption {
 // commits. Default 0.
 func WithLearnersPerDataCenter(n int) AllocationOption {
 	return func(a *allocation) error {
-		if n < 0 || n > maxLearners {
-			return invalidOption("WithLearnersPerDataCenter(%d): must be 0 to %d", n, maxLearners)
-		}
-		a.set(engine.OptionLearnersPerDataCenter, func(o *engine.Options) { o.LearnersPerDataCenter = uint32(n) })
-		return nil
+		a.given.Learners = &n
+		return lifecycle.CheckOptions(a.given)
 	}
 }
-
-// maxLearners bounds the learners in one data center: each gets every change.
-const maxLearners = 16
 
 // WithPinnedDataCenters allows replicas in these data centers only, 32 at most.
 // None: in all. A subscription elsewhere still gets a replica on its own node, which has
@@ -78,7 +61,7 @@ const maxLearners = 16
 func WithPinnedDataCenters(names ...string) AllocationOption {
 	names = slices.Clone(names)
 	return func(a *allocation) error {
-		a.set(engine.OptionPinnedDataCenters, func(o *engine.Options) { o.PinnedDataCenters = names })
+		a.given.Pinned = &names
 		return nil
 	}
 }
@@ -88,7 +71,7 @@ func WithPinnedDataCenters(names ...string) AllocationOption {
 // Empty: the cluster's primary data center ([SetPrimaryDataCenter]), or else anywhere.
 func WithPreferredDataCenter(name string) AllocationOption {
 	return func(a *allocation) error {
-		a.set(engine.OptionPreferredDataCenter, func(o *engine.Options) { o.PreferredDataCenter = name })
+		a.given.Preferred = &name
 		return nil
 	}
 }
@@ -109,7 +92,7 @@ func WithPreferredDataCenter(name string) AllocationOption {
 func WithVoterDataCenters(names ...string) AllocationOption {
 	names = slices.Clone(names)
 	return func(a *allocation) error {
-		a.set(engine.OptionVoterDataCenters, func(o *engine.Options) { o.VoterDataCenters = names })
+		a.given.VoterDataCenters = &names
 		return nil
 	}
 }
@@ -125,11 +108,8 @@ func WithVoterDataCenters(names ...string) AllocationOption {
 // A delay needs feature level 2.
 func WithReadDelay(d time.Duration) AllocationOption {
 	return func(a *allocation) error {
-		if d < 0 || d > engine.MaxReadDelay {
-			return invalidOption("WithReadDelay(%s): must be 0 to %s", d, engine.MaxReadDelay)
-		}
-		a.set(engine.OptionReadDelay, func(o *engine.Options) { o.ReadDelay = d })
-		return nil
+		a.given.ReadDelay = &d
+		return lifecycle.CheckOptions(a.given)
 	}
 }
 
@@ -145,30 +125,16 @@ func (o Options) Has(opts ...AllocationOption) bool {
 	return err == nil && peers.SameOptions(have, change.Apply(have))
 }
 
-func invalidOption(format string, args ...any) error {
-	return fmt.Errorf("%w: %w", ErrInvalidOptions, fmt.Errorf(format, args...))
-}
-
-func (a *allocation) set(option engine.Option, f func(*engine.Options)) {
-	f(&a.change.Options)
-	if !slices.Contains(a.change.Fields, option) {
-		a.change.Fields = append(a.change.Fields, option)
-	}
-}
-
 // collect makes one change of several options.
 func collect(opts []AllocationOption) (engine.OptionsChange, error) {
 	var a allocation
 	for _, o := range opts {
 		if o == nil {
-			return a.change, invalidOption("an option is nil")
+			return engine.OptionsChange{}, fmt.Errorf("%w: an option is nil", ErrInvalidOptions)
 		}
 		if err := o(&a); err != nil {
-			return a.change, err
+			return engine.OptionsChange{}, err
 		}
 	}
-	if a.dataCenters > 0 && !slices.Contains(a.change.Fields, engine.OptionVoters) {
-		a.set(engine.OptionVoters, func(o *engine.Options) { o.Voters = uint32(a.dataCenters | 1) }) // odd
-	}
-	return a.change, nil
+	return lifecycle.OptionsChange(a.given), nil
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"slices"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/control/operator"
+	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
@@ -22,15 +24,19 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/observe/health"
+	"github.com/copycat-replication/copycat/internal/structure/backup"
 	"github.com/copycat-replication/copycat/internal/structure/lifecycle"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // Node has the parts of the running node that the commands use.
 type Node struct {
 	Owner
+	Public    PublicAPI
 	Log       *slog.Logger
 	Dir       *datadir.Dir
 	Transport *transport.Transport
@@ -66,11 +72,26 @@ type Owner interface {
 	Upgrade() upgrade.State
 	FinalizeUpgrade(context.Context) error
 	HoldUpgrade(ctx context.Context, hold bool) error
+	Stage() string
+	Health() *health.Monitor
+	WaitHealthy(ctx context.Context, program bool) ([]health.Condition, error)
+	Depart(context.Context) error
+	Shutdown()
+	Archiving() *archiving.Service
+	Backup(ctx context.Context, w io.Writer, opt backup.Options, record bool) (backup.Info, error)
+	RecordBackup(began time.Time) error
+	RestoreStructure(context.Context, io.Reader, *id.Structure, backup.RestoreOptions) (backup.Info, error)
+	ReplaceStructure(context.Context, io.Reader, *id.Structure, backup.RestoreOptions, *api.Keyring) (backup.Info, error)
 }
 
-// Answers returns the handlers that need only the node. The root package adds those that answer with its types.
+// Answers returns the handlers of all requests.
 func Answers(n *Node) nodestatus.Answers {
-	return slices.Concat(dataRoutes(n), maintenanceRoutes(n), subscriberRoutes(n), []nodestatus.Route{
+	return slices.Concat(dataRoutes(n), maintenanceRoutes(n), subscriberRoutes(n), backupRoutes(n), []nodestatus.Route{
+		nodestatus.GetStatus.Route(n.status), nodestatus.GetHealth.Route(n.awaitHealth), nodestatus.Leave.Route(n.leave),
+		nodestatus.Alter.Route(n.alter), nodestatus.AlterVoterList.Route(n.alter), nodestatus.Drop.Route(n.drop),
+		nodestatus.AwaitRedundant.Route(func(ctx context.Context, s id.Structure) (struct{}, error) {
+			return struct{}{}, n.Structures().AwaitRedundant(ctx, s)
+		}),
 		nodestatus.GetCluster.Route(n.cluster), nodestatus.GetNearest.Route(n.nearest), nodestatus.Primary.Route(n.primary),
 		nodestatus.Promote.Route(n.promote), operator.GetLeftovers.Route(bounded(n, n.Purger.List)), operator.PurgeLeftovers.Route(bounded(n, n.Purger.Purge)),
 		operator.PlanSuperseded.Route(bounded(n, n.planSuperseded)), operator.BackupSuperseded.Route(n.backUpSuperseded),
@@ -125,6 +146,26 @@ func (n *Node) removal(apply bool) handler[string, nodestatus.Removal] {
 	return bounded(n, func(ctx context.Context, node string) (nodestatus.Removal, error) {
 		return n.Removal.Remove(ctx, node, apply)
 	})
+}
+
+// leave runs Shutdown beside the request, because Shutdown waits for the answer. The program's own call of Shutdown waits for it in turn.
+func (n *Node) leave(ctx context.Context, _ time.Duration) (struct{}, error) {
+	err := n.Depart(ctx)
+	if err == nil {
+		go n.Shutdown()
+	}
+	return struct{}{}, n.Public.Error(nil, err)
+}
+
+func (n *Node) alter(ctx context.Context, req nodestatus.Alteration) (struct{}, error) {
+	if err := cmp.Or(n.CheckID(&req.Structure), lifecycle.CheckOptions(req)); err != nil {
+		return struct{}{}, err
+	}
+	return struct{}{}, n.Structures().Alter(ctx, &req.Structure, req.Name, lifecycle.OptionsChange(req))
+}
+
+func (n *Node) drop(ctx context.Context, req nodestatus.DropRequest) (struct{}, error) {
+	return struct{}{}, n.Structures().Drop(ctx, req.Structure, req.Name)
 }
 
 func (n *Node) primary(ctx context.Context, req nodestatus.PrimaryRequest) (answer nodestatus.PrimaryAnswer, err error) {

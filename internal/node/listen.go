@@ -103,11 +103,11 @@ func (n *Node) purger() operator.Purger {
 
 // serveControl starts to answer all commands of the CLI.
 func (n *Node) serveControl() {
-	answers := n.owner.Control(n, control.Answers(&control.Node{
+	answers := control.Answers(&control.Node{
 		Owner: n, Log: n.log, Dir: n.stores.Dir, Transport: n.transport, Peers: &n.peers, Host: n.host, Catalog: n.catalog,
 		Groups: n.Groups(), Names: &n.names, Removal: &n.removal, Services: &n.services, Offers: &n.offers, MaxProposalBytes: n.config.MaxProposalBytes,
-		Purger: n.purger(),
-	}))
+		Purger: n.purger(), Public: n.owner.Attach(n),
+	})
 	if err := n.serve(answers); err != nil {
 		n.log.Warn("copycat status will not reach this node", "error", err)
 	}

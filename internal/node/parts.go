@@ -37,9 +37,6 @@ func (n *Node) Peers() *peers.View { return &n.peers }
 // Names returns the structures' names.
 func (n *Node) Names() *names.Registry { return &n.names }
 
-// LacksBBR reports whether the link to a peer needs BBR, and this host refuses it.
-func (n *Node) LacksBBR(peer id.Node) bool { return n.transport.LacksBBR(peer) }
-
 // Health returns the monitor of the node's conditions.
 func (n *Node) Health() *health.Monitor { return n.health }
 
