@@ -169,4 +169,4 @@ func (b *eventBus) close() {
 }
 
 // Events implements CopyCat.
-func (a *api) Events(buffer int) *EventSubscription { return a.events.add(buffer) }
+func (a api) Events(buffer int) *EventSubscription { return a.events.add(buffer) }

@@ -39,7 +39,7 @@ type Keeper[H any] struct{ keeper *keeper.Keeper[H] }
 // ctx bounds only the first opening, which is repeated if a rebuild interrupts it. KeepOpen returns its other
 // errors, including ErrDeleted. The error is errors.ErrUnsupported if cc is a wrapper or a mock.
 func KeepOpen[H any](ctx context.Context, cc CopyCat, open func(context.Context, CopyCat) (H, error)) (*Keeper[H], error) {
-	v, err := viewOf(cc)
+	a, err := apiOf(cc)
 	if err != nil {
 		return nil, err
 	}
@@ -47,9 +47,9 @@ func KeepOpen[H any](ctx context.Context, cc CopyCat, open func(context.Context,
 		return nil, fault.Config("KeepOpen needs a function")
 	}
 	k, err := keeper.Start(ctx, keeper.Config[H]{
-		Node: v.node.Context(), Log: node.Logger(v), Explain: v.node.Explain, Stuck: v.node.Health().Keepers.Add,
+		Node: a.node.Context(), Log: node.Logger(a), Explain: a.node.Explain, Stuck: a.node.Health().Keepers.Add,
 		Open: func(ctx context.Context, o *keeper.Opening) (H, error) {
-			watched := v
+			watched := a
 			watched.rules.opening = o
 			return open(ctx, watched)
 		},
@@ -79,47 +79,31 @@ func (k *Keeper[H]) Close(ctx context.Context) error { return k.keeper.Close(ctx
 //
 // It combines with [Encrypted] and [KeepOpen]. The error is errors.ErrUnsupported if cc is a wrapper or a mock.
 func Existing(cc CopyCat) (CopyCat, error) {
-	v, err := viewOf(cc)
+	a, err := apiOf(cc)
 	if err != nil {
 		return nil, err
 	}
-	v.rules.existing = true
-	return v, nil
+	a.rules.existing = true
+	return a, nil
 }
 
-// view is a node with a keyring or other rules for its subscriptions. Views with the same node and rules are equal.
-type view struct {
-	*api
-	node.Handle
-	rules subscribeRules
-}
-
-// subscribeRules apply to every subscription through a view.
+// subscribeRules apply to every subscription through one value of api.
 type subscribeRules struct {
 	existing bool
 	opening  *keeper.Opening // nil outside KeepOpen
 }
 
-func viewOf(cc CopyCat) (view, error) {
-	switch cc := cc.(type) {
-	case *api:
-		return view{api: cc, Handle: cc.Handle}, nil
-	case view:
-		return cc, nil
+// apiOf returns a copy of the adapter, whose keyring and rules the caller may change.
+func apiOf(cc CopyCat) (api, error) {
+	a, ok := cc.(api)
+	if !ok {
+		return api{}, fmt.Errorf("%w: %T was not returned by NewCopyCat", errors.ErrUnsupported, cc)
 	}
-	return view{}, fmt.Errorf("%w: %T was not returned by NewCopyCat", errors.ErrUnsupported, cc)
-}
-
-// bound returns a copy of the node's adapter that has the view's keyring and rules.
-func (v view) bound() *api {
-	a := *v.api
-	a.Handle = v.Handle
-	a.rules = v.rules
-	return &a
+	return a, nil
 }
 
 // subscribe makes every subscription, with channels or with a state machine.
-func (a *api) subscribe(ctx context.Context, s *ID, cfg engine.SubscriptionConfig, creation engine.OptionsChange) (*raftgroup.Subscription, error) {
+func (a api) subscribe(ctx context.Context, s *ID, cfg engine.SubscriptionConfig, creation engine.OptionsChange) (*raftgroup.Subscription, error) {
 	subscribe := a.structures.Subscribe
 	if a.rules.existing || a.rules.opening.MustExist() {
 		subscribe = a.structures.SubscribeExisting
@@ -134,47 +118,24 @@ func (a *api) subscribe(ctx context.Context, s *ID, cfg engine.SubscriptionConfi
 	return sub, err
 }
 
-// refuseCreation fails while a keeper reopens through cc. An undo that has just deleted the structure needs its name.
-func refuseCreation(ctx context.Context, cc CopyCat, s *ID) error {
-	if v, isView := cc.(view); isView && v.rules.opening.MustExist() {
-		return v.structures.RefuseCreation(ctx, s)
+// refuseCreation fails while a keeper reopens through a. An undo that has just deleted the structure needs its name.
+func (a api) refuseCreation(ctx context.Context, s *ID) error {
+	if a.rules.opening.MustExist() {
+		return a.structures.RefuseCreation(ctx, s)
 	}
 	return nil
 }
 
-// CreateDataStructure implements CopyCat.
-func (v view) CreateDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
-	if err := refuseCreation(ctx, v, s); err != nil {
-		return err
-	}
-	return v.api.CreateDataStructure(ctx, s, opts...)
-}
+var _ ability.View[CopyCat] = api{}
 
-// Subscribe implements CopyCat.
-func (v view) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
-	return v.bound().Subscribe(id, machine)
-}
-
-// SubscribeToDataStructure implements CopyCat.
-func (v view) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
-	return v.bound().SubscribeToDataStructure(s, provider)
-}
-
-// SubscribeToDataStructureWithStringID implements CopyCat.
-func (v view) SubscribeToDataStructureWithStringID(text string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
-	return v.bound().SubscribeToDataStructureWithStringID(text, provider)
-}
-
-var _ ability.View[CopyCat] = view{}
-
-// Unwrap returns the view without its keyring, for the shard map of a sharded store.
-func (v view) Unwrap() CopyCat {
-	if v.rules == (subscribeRules{}) {
-		return v.api
-	}
-	v.Handle = v.api.Handle
-	return v
+// Unwrap returns the node without the keyring, for the shard map of a sharded store.
+func (a api) Unwrap() CopyCat {
+	a.Handle = node.NewHandle(a.node, nil)
+	return a
 }
 
 // Plain returns the node without the keyring and the rules, for the shards of a sharded store.
-func (v view) Plain() CopyCat { return v.api }
+func (a api) Plain() CopyCat {
+	a.rules = subscribeRules{}
+	return a.Unwrap()
+}

@@ -82,10 +82,10 @@ func Encrypted(cc CopyCat, ring *Keyring) (CopyCat, error) {
 	if err := checkKeyring(ring); err != nil {
 		return nil, err
 	}
-	v, err := viewOf(cc)
+	a, err := apiOf(cc)
 	if err != nil {
 		return nil, err
 	}
-	v.Handle = node.NewHandle(v.node, ring)
-	return v, nil
+	a.Handle = node.NewHandle(a.node, ring)
+	return a, nil
 }

@@ -131,7 +131,7 @@ func engineOf(s *Subscription) *raftgroup.Subscription {
 type nodeHandle = node.Handle
 
 // Subscribe implements CopyCat. A keyring in the request precedes that of Encrypted.
-func (a *api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
+func (a api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 	if machine == nil {
 		return nil, fmt.Errorf("structure %s: %w", id, ErrNoProvider)
 	}

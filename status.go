@@ -230,9 +230,9 @@ func publicOptions(o engine.Options) Options {
 }
 
 // Status implements CopyCat.
-func (a *api) Status() Status { return a.status(a.node.Health().Conditions()) }
+func (a api) Status() Status { return a.status(a.node.Health().Conditions()) }
 
-func (a *api) status(conditions []health.Condition) Status {
+func (a api) status(conditions []health.Condition) Status {
 	self := a.node.Self()
 	s := Status{
 		NodeID: self.NodeID, NodeName: self.Name, ClusterID: self.ClusterID, Incarnation: self.Incarnation,
@@ -261,7 +261,7 @@ func (a *api) status(conditions []health.Condition) Status {
 }
 
 // DataStructureStatus implements CopyCat.
-func (a *api) DataStructureStatus(id *ID) (StructureStatus, bool) {
+func (a api) DataStructureStatus(id *ID) (StructureStatus, bool) {
 	if id == nil {
 		return StructureStatus{}, false
 	}
@@ -272,7 +272,7 @@ func (a *api) DataStructureStatus(id *ID) (StructureStatus, bool) {
 	return a.describe(&g, byNodeID(a.nodeStatuses())), true
 }
 
-func (a *api) nodeStatuses() (all []NodeStatus) {
+func (a api) nodeStatuses() (all []NodeStatus) {
 	for _, o := range a.node.Peers().Gossip().Nodes() {
 		all = append(all, NodeStatus{
 			NodeID: o.ID.String(), NodeName: o.Name, CopyCatAddress: o.Transport, GossipAddress: o.Address,
@@ -283,7 +283,7 @@ func (a *api) nodeStatuses() (all []NodeStatus) {
 	return all
 }
 
-func (a *api) structureStatuses(groups []engine.GroupStatus) (all []StructureStatus) {
+func (a api) structureStatuses(groups []engine.GroupStatus) (all []StructureStatus) {
 	where := byNodeID(a.nodeStatuses())
 	for _, g := range groups {
 		all = append(all, a.describe(&g, where))
@@ -299,7 +299,7 @@ func byNodeID(nodes []NodeStatus) map[string]NodeStatus {
 	return where
 }
 
-func (a *api) describe(g *engine.GroupStatus, where map[string]NodeStatus) StructureStatus {
+func (a api) describe(g *engine.GroupStatus, where map[string]NodeStatus) StructureStatus {
 	s, pair := structureStatus(*g, where), a.node.Pair()
 	s.StandbyLag, s.NoStandby = pair.Lag(g, time.Now()), pair.ObstacleFor(g, a.node.Host())
 	s.Backlog = a.node.Host().Backlog(g)

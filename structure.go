@@ -54,7 +54,7 @@ type DataStructure struct {
 }
 
 // NewDataStructureID implements CopyCat.
-func (a *api) NewDataStructureID() (*ID, error) {
+func (a api) NewDataStructureID() (*ID, error) {
 	s, err := id.NewStructure(time.Now(), rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("make data structure ID: %w", err)
@@ -63,7 +63,7 @@ func (a *api) NewDataStructureID() (*ID, error) {
 }
 
 // AllocateNewDataStructure implements CopyCat.
-func (a *api) AllocateNewDataStructure(opts ...AllocationOption) (*ID, error) {
+func (a api) AllocateNewDataStructure(opts ...AllocationOption) (*ID, error) {
 	change, err := collect(opts)
 	if err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func (a *api) AllocateNewDataStructure(opts ...AllocationOption) (*ID, error) {
 }
 
 // DataStructures implements CopyCat.
-func (a *api) DataStructures(ctx context.Context) ([]DataStructure, error) {
+func (a api) DataStructures(ctx context.Context) ([]DataStructure, error) {
 	if a.node.Closed() {
 		return nil, fmt.Errorf("list data structures: %w", ErrClosed)
 	}
@@ -102,7 +102,10 @@ func (a *api) DataStructures(ctx context.Context) ([]DataStructure, error) {
 }
 
 // CreateDataStructure implements CopyCat.
-func (a *api) CreateDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
+func (a api) CreateDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
+	if err := a.refuseCreation(ctx, s); err != nil {
+		return err
+	}
 	change, err := collect(opts)
 	if err := cmp.Or(a.node.CheckID(s), err); err != nil {
 		return err
@@ -122,22 +125,22 @@ func (a *api) CreateDataStructure(ctx context.Context, s *ID, opts ...Allocation
 // the original data until WaitHealthy returns. Writes wait for the other voters as after RestoreStructure, whose errors also apply.
 // To create an encrypted structure, pass the result of [Encrypted] as cc.
 func CreateFromSnapshot(ctx context.Context, cc CopyCat, id *ID, snapshot io.Reader, size int64, opts ...AllocationOption) error {
-	n, err := node.Of(cc)
+	a, err := apiOf(cc)
 	if err != nil {
 		return err
 	}
 	change, err := collect(opts)
-	if err := cmp.Or(n.CheckID(id), err); err != nil {
+	if err := cmp.Or(a.node.CheckID(id), err); err != nil {
 		return err
 	}
-	if err := refuseCreation(ctx, cc, id); err != nil {
+	if err := a.refuseCreation(ctx, id); err != nil {
 		return err
 	}
-	return n.Structures().CreateFromSnapshot(ctx, id, snapshot, size, change, node.KeyringOf(cc))
+	return a.structures.CreateFromSnapshot(ctx, id, snapshot, size, change, node.KeyringOf(cc))
 }
 
 // AlterDataStructure implements CopyCat.
-func (a *api) AlterDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
+func (a api) AlterDataStructure(ctx context.Context, s *ID, opts ...AllocationOption) error {
 	change, err := collect(opts)
 	if err := cmp.Or(a.node.CheckID(s), err); err != nil {
 		return err
@@ -146,7 +149,7 @@ func (a *api) AlterDataStructure(ctx context.Context, s *ID, opts ...AllocationO
 }
 
 // DeleteDataStructure implements CopyCat.
-func (a *api) DeleteDataStructure(ctx context.Context, s *ID) error {
+func (a api) DeleteDataStructure(ctx context.Context, s *ID) error {
 	return a.structures.Delete(ctx, s)
 }
 

@@ -216,7 +216,7 @@ func (s *Subscription) QuorumContext(ctx context.Context) (_ context.Context, st
 }
 
 // SubscribeToDataStructureWithStringID implements CopyCat.
-func (a *api) SubscribeToDataStructureWithStringID(text string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
+func (a api) SubscribeToDataStructureWithStringID(text string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
 	s, err := ParseID(text)
 	if err != nil {
 		return nil, nil, nil, nil, err
@@ -225,7 +225,7 @@ func (a *api) SubscribeToDataStructureWithStringID(text string, provider Snapsho
 }
 
 // SubscribeToDataStructure implements CopyCat.
-func (a *api) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
+func (a api) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
 	if provider == nil {
 		return nil, nil, nil, nil, fmt.Errorf("structure %s: %w", s, ErrNoProvider)
 	}
