@@ -182,3 +182,25 @@ func (c *Channels) Err() error { return c.handle.ExplainEnd(c.sub.Err()) }
 // The subscription then ends as at Shutdown: Errors reports each pending change, the copy may lack committed changes, and Err says so.
 // Another call before that waits anew. A later one returns the same error.
 func (c *Channels) Unsubscribe(ctx context.Context) error { return c.handle.Unsubscribe(ctx) }
+
+// SubscribeToDataStructure implements CopyCat.
+func (a api) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
+	if provider == nil {
+		return nil, nil, nil, nil, fmt.Errorf("structure %s: %w", s, ErrNoProvider)
+	}
+	cfg := engine.SubscriptionConfig{Provider: engine.Provider(provider), AllowEmpty: channels.AllowsEmpty(engine.Provider(provider)), Keyring: node.KeyringOf(a)}
+	sub, err := a.subscribe(context.Background(), s, cfg, engine.OptionsChange{})
+	if err != nil {
+		return nil, nil, nil, nil, err
+	}
+	return sub.Propose(), sub.Commits(), sub.Errors(), sub.Consume, nil
+}
+
+// SubscribeToDataStructureWithStringID implements CopyCat.
+func (a api) SubscribeToDataStructureWithStringID(text string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
+	s, err := ParseID(text)
+	if err != nil {
+		return nil, nil, nil, nil, err
+	}
+	return a.SubscribeToDataStructure(s, provider)
+}

@@ -1,90 +1,22 @@
-// Package copycat replicates data structures between programs, across machines and data centers. A
-// program keeps its map, queue or index in its own memory. CopyCat delivers the changes to all
-// subscribers of the structure in one order and exactly once, after a majority has them on disk. Each
-// structure is a Raft group of its own, and there is no server to run.
-//
-// With a config from [DefaultConfig], these lines start a node and add to a replicated counter.
-// The [package example] is the whole program.
-//
-//	cc, err := copycat.NewCopyCat(config) // without peers, a one-node cluster
-//	check(err)
-//	defer cc.Shutdown()
-//
-//	visits, err := copycat.TypedMachine[int, int, int]{
-//		Apply: func(total *int, delta int, _ copycat.Commit) int { *total += delta; return *total },
-//	}.Subscribe(ctx, cc, copycat.NamedID("visits"))
-//	check(err)
-//	total, err := visits.Propose(ctx, 1) // returns once a majority has the change on disk
-//
-// In the repository, docs/guide/getting-started.md runs one program as one node and then as three.
-//
-// # Starting a node
-//
-// [NewCopyCat] starts a node from a [Config], usually one per program, each with its own data directory.
-// Begin with [DefaultConfig], because a Config literal has random ports, at which peers do not look for the node.
-// [Config.ParseFlags] reads flags and the environment.
-// [CopyCat.Shutdown] stops the node for a restart, and [CopyCat.Leave] removes it from the cluster.
-//
-// # Replicating data
-//
-// The first subscriber creates a structure. [NamedID] gives all programs the same ID for a name.
-// There are four ways to replicate it:
-//
-//   - [CopyCat.SubscribeToDataStructure] exchanges changes as bytes over channels. [SubscribeToDataStructureWith] adds
-//     a handle that waits for writes and for current reads, and serves programs that only write.
-//   - The ready-made structures below [github.com/copycat-replication/copycat/structures] need no
-//     replication code: a map, a sharded store, a lock, a leader election, a membership group, a
-//     queue, an event log and a single value.
-//   - [TypedMachine] replicates a Go value of your own, given one function that applies a change.
-//   - A [StateMachine], passed to [SubscribeWith], controls its own encoding and streams its snapshots. It can
-//     add timers ([TimerHandler]), sessions ([SessionObserver]), events ([Feed]) and its own storage ([Durable]).
-//     Package [github.com/copycat-replication/copycat/copycatbolt] has one for a bbolt database.
-//
-// A promotion, a recovery or an undo ends subscriptions. A long-running program opens them through [KeepOpen].
-//
-// Reads are local, and a [ReadLevel] says how current they must be. Package
-// [github.com/copycat-replication/copycat/copycattest] checks state machines and starts clusters for tests.
-//
-// # Operating
-//
-// [Backup] streams the structures of a running cluster. [Restore] turns a backup into a new cluster, and
-// [RestoreStructure] brings one structure back into a running one. [ReplaceStructure] undoes writes to a live
-// structure. [CopyCat.Status], [CopyCat.WaitHealthy],
-// [CopyCat.Events] and [CopyCat.WriteMetrics] report on a node, and package
-// [github.com/copycat-replication/copycat/admin] serves a status page. With [WithKeyring] or
-// [Encrypted], nodes and backups hold only ciphertext.
-//
-// # Guarantees
-//
-// Every subscriber sees the same sequence of changes, of which a prefix may be replaced by a snapshot. A
-// proposal appears in it once or never, and the proposer is told if it never will or if that is unknown.
-// docs/README.md is the index of the manual, and docs/faults.md says what each fault does.
-//
-// [package example]: https://pkg.go.dev/github.com/copycat-replication/copycat#example-package
 package copycat
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 
-	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/internal/control"
+	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/node"
+	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
+	"github.com/copycat-replication/copycat/internal/observe/health"
 	"github.com/copycat-replication/copycat/internal/structure/channels"
+	"github.com/copycat-replication/copycat/internal/structure/lifecycle"
+	"github.com/copycat-replication/copycat/raftgroup"
 	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
-
-// ID names a data structure: a ULID, printed as 26 characters. It is an alias of [id.Structure], with the methods
-// [id.Structure.String], [id.Structure.IsZero], [id.Structure.CompareTo], [id.Structure.MarshalText] and [id.Structure.UnmarshalText].
-type ID = id.Structure
-
-// ParseID reads the 26 characters of a data structure's ID, strictly: anything
-// else is [ErrMalformedID]. Upper and lower case mean the same.
-func ParseID(s string) (*ID, error) {
-	structure, err := id.ParseStructure(s)
-	if err != nil {
-		return nil, err
-	}
-	return &structure, nil
-}
 
 // SnapshotProvider is your function whose result becomes everybody's state. It must encode your whole copy of a data
 // structure. New, restarted and lagging subscribers load its bytes, and CopyCat drops the log that they replace.
@@ -345,4 +277,90 @@ type CopyCat interface {
 	// If voters are in distant data centers, it also takes up to a second to transfer this node's leaderships.
 	// It does not wait for a loop to work off its last commits. If a propose channel is still open, its error channel may close after Shutdown returns.
 	Shutdown()
+}
+
+// NewCopyCat starts a node. On a data directory that has been in a cluster it
+// returns when its log is read and it has asked its peers, for a few seconds at most, what was deleted
+// meanwhile. It needs no peer for that, and finds the cluster again by itself. On an empty one it waits up to
+// Config.JoinTimeout for one of its peers: ErrNoCluster if none answers, unless
+// Config.Bootstrap lets it start a cluster then. With Config.BootstrapExpect it waits without a time limit.
+// Without peers, a node on loopback starts a cluster, and any other node needs Config.Bootstrap for that.
+//
+// Other errors: ErrConfig, ErrDataDir (which ErrLocked, ErrNewerFormat and
+// errors of the file system come wrapped in), ErrAddressInUse, ErrListen,
+// ErrWrongCluster, ErrDuplicateNode, ErrDiskFull and ErrStorageFailed. After an error nothing is left running, and the
+// directory can be used again.
+func NewCopyCat(config *Config) (CopyCat, error) {
+	return NewCopyCatContext(context.Background(), config)
+}
+
+// NewCopyCatContext is NewCopyCat, but stops waiting for DNS and peers when ctx ends, and returns
+// ctx's error then. Once it has returned a node, ctx has no effect.
+func NewCopyCatContext(ctx context.Context, config *Config) (CopyCat, error) {
+	a := &api{events: new(eventBus)}
+	if _, err := node.Start(ctx, (*nodeconfig.Config)(config), node.Owner{Event: a.events.tell, EndEvents: a.events.close, Attach: a.attach}); err != nil {
+		return nil, err
+	}
+	return *a, nil
+}
+
+// api is the one implementation of CopyCat. It converts between the public types and those of the node.
+// Encrypted, Existing and KeepOpen make copies with a keyring or rules. Copies with the same node, keyring and rules are equal.
+type api struct {
+	node.Handle
+	node       *node.Node
+	structures *lifecycle.Service
+	events     *eventBus
+	rules      subscribeRules
+}
+
+// attach connects the adapter with its node while that starts.
+func (a *api) attach(n *node.Node) control.PublicAPI {
+	a.Handle, a.node, a.structures = node.NewHandle(n, nil), n, n.Structures()
+	return control.PublicAPI{
+		Status: func(conditions []health.Condition) nodestatus.Status {
+			return wireStatus(a.status(conditions), conditions)
+		},
+		Error: a.publicError,
+	}
+}
+
+// publicError converts the engine's errors that list replicas.
+func (a api) publicError(conditions []health.Condition, err error) error {
+	if left, ok := errors.AsType[*raftgroup.UnhealthyError](err); ok {
+		return &UnhealthyError{Structures: a.structureStatuses(left.Left), Conditions: publicConditions(conditions), Err: left.Err}
+	}
+	if left, ok := errors.AsType[*raftgroup.VacateError](err); ok {
+		return &LeaveError{Structures: a.structureStatuses(left.Left), Also: left.Also, Err: left.Err}
+	}
+	return err
+}
+
+// WriteMetrics implements CopyCat.
+func (a api) WriteMetrics(w io.Writer) error { return a.node.WriteMetrics(w) }
+
+// Shutdown implements CopyCat.
+func (a api) Shutdown() { a.node.Shutdown() }
+
+// apiOf returns a copy of the adapter, whose keyring and rules the caller may change.
+func apiOf(cc CopyCat) (api, error) {
+	a, ok := cc.(api)
+	if !ok {
+		return api{}, fmt.Errorf("%w: %T was not returned by NewCopyCat", errors.ErrUnsupported, cc)
+	}
+	return a, nil
+}
+
+var _ ability.View[CopyCat] = api{}
+
+// Unwrap returns the node without the keyring, for the shard map of a sharded store.
+func (a api) Unwrap() CopyCat {
+	a.Handle = node.NewHandle(a.node, nil)
+	return a
+}
+
+// Plain returns the node without the keyring and the rules, for the shards of a sharded store.
+func (a api) Plain() CopyCat {
+	a.rules = subscribeRules{}
+	return a.Unwrap()
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/structure/keeper"
@@ -93,15 +92,6 @@ type subscribeRules struct {
 	opening  *keeper.Opening // nil outside KeepOpen
 }
 
-// apiOf returns a copy of the adapter, whose keyring and rules the caller may change.
-func apiOf(cc CopyCat) (api, error) {
-	a, ok := cc.(api)
-	if !ok {
-		return api{}, fmt.Errorf("%w: %T was not returned by NewCopyCat", errors.ErrUnsupported, cc)
-	}
-	return a, nil
-}
-
 // subscribe makes every subscription, with channels or with a state machine.
 func (a api) subscribe(ctx context.Context, s *ID, cfg engine.SubscriptionConfig, creation engine.OptionsChange) (*raftgroup.Subscription, error) {
 	subscribe := a.structures.Subscribe
@@ -124,18 +114,4 @@ func (a api) refuseCreation(ctx context.Context, s *ID) error {
 		return a.structures.RefuseCreation(ctx, s)
 	}
 	return nil
-}
-
-var _ ability.View[CopyCat] = api{}
-
-// Unwrap returns the node without the keyring, for the shard map of a sharded store.
-func (a api) Unwrap() CopyCat {
-	a.Handle = node.NewHandle(a.node, nil)
-	return a
-}
-
-// Plain returns the node without the keyring and the rules, for the shards of a sharded store.
-func (a api) Plain() CopyCat {
-	a.rules = subscribeRules{}
-	return a.Unwrap()
 }

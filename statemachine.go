@@ -1,19 +1,10 @@
 package copycat
 
 import (
-	"bytes"
-	"cmp"
-	"context"
-	"fmt"
 	"io"
-	"log/slog"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/fault/ending"
-	"github.com/copycat-replication/copycat/internal/node"
-	"github.com/copycat-replication/copycat/internal/observe/health"
-	"github.com/copycat-replication/copycat/internal/structure/keeper"
-	"github.com/copycat-replication/copycat/raftgroup"
+	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // StateMachine is a data structure that CopyCat drives: the other way to subscribe,
@@ -69,193 +60,6 @@ type StateMachine interface {
 	Restore(from io.Reader) error
 }
 
-// Subscription is a StateMachine's connection with its structure. All methods are
-// safe for concurrent use.
-type Subscription struct {
-	nodeHandle
-	id     ID
-	sub    engineSubscription
-	frozen *health.FrozenReads // nil if the state machine refuses reads by itself once it has stopped
-	typed  completenessChecker // nil except for a TypedMachine
-}
-
-type completenessChecker interface{ CheckComplete() error }
-
-// afterWait fails a read whose wait has ended on an incomplete copy of a TypedMachine.
-func (s *Subscription) afterWait(waitErr error) error {
-	if waitErr != nil || s.typed == nil {
-		return waitErr
-	}
-	if err := s.typed.CheckComplete(); err != nil {
-		return fmt.Errorf("structure %s: %w", s.id, err)
-	}
-	return nil
-}
-
-// engineSubscription is a *raftgroup.Subscription. With a field of that type, every package that names CopyCat
-// would compile the engine's generic types again.
-type engineSubscription interface {
-	Send(context.Context, []byte) error
-	ProposeAndWait(context.Context, []byte) (result any, err error)
-	DiskFull() error
-
-	Session(context.Context) (*raftgroup.Session, error)
-	ProposeInSession(context.Context, SessionID, []byte) (result any, err error)
-	CloseSession(context.Context, SessionID) error
-
-	ReadBarrier(context.Context) error
-	ReadFresh(ctx context.Context, bound time.Duration) error
-	ReadAtLeast(context.Context, Position) error
-	ReadTime(context.Context) (time.Time, error)
-	Position() Position
-	QuorumContext(context.Context) (context.Context, context.CancelFunc)
-
-	AwaitLevel(context.Context) error
-	RequireFeatureLevel(context.Context, uint32) error
-	AvailableFeatureLevel() uint32
-
-	Errors() <-chan error
-	EndSignal() *ending.Signal
-	Done() <-chan struct{}
-	Err() error
-	Unsubscribe(context.Context) error
-}
-
-// engineOf returns the engine's side of a subscription, or nil for a mock's. As a method, it would expose that type.
-func engineOf(s *Subscription) *raftgroup.Subscription {
-	sub, _ := s.sub.(*raftgroup.Subscription)
-	return sub
-}
-
-// nodeHandle is embedded without exporting a field.
-type nodeHandle = node.Handle
-
-// Subscribe implements CopyCat. A keyring in the request precedes that of Encrypted.
-func (a api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
-	if machine == nil {
-		return nil, fmt.Errorf("structure %s: %w", id, ErrNoProvider)
-	}
-	req, ok := machine.(*subscribeRequest)
-	if !ok {
-		req = newSubscribeRequest(context.Background(), machine)
-	}
-	req.receiver, req.config.Keyring = a, cmp.Or(req.config.Keyring, node.KeyringOf(a))
-	creation, err := collect(req.allocation)
-	if err != nil {
-		return nil, err
-	}
-	sub, err := a.subscribe(req.ctx, id, req.config, creation)
-	if err != nil {
-		return nil, err
-	}
-	s := &Subscription{nodeHandle: node.NewHandle(a.node, req.config.Keyring), id: *id, sub: sub}
-	if _, readyMade := req.config.Machine.(keeper.ReadyMade); !readyMade {
-		s.frozen = &a.node.Health().Frozen
-	}
-	return s, nil
-}
-
-// Propose proposes a change and waits until it is committed, and applied by the state
-// machine here. It returns what Apply has returned for it, or nil. Propose copies the change.
-// It must not be called from within a method of the state machine.
-//
-// An error is a *ProposalError. With ErrNeverCommitted, ErrProposalExpired, ErrNilProposal or
-// ErrProposalTooLarge the change is not committed and will not be. With ErrOutcomeUnknown it
-// may have been, or may yet be: most often since ctx has ended, whose error is wrapped too. So is
-// ErrClosed where this node or the subscription has ended, ErrDeleted or ErrStateMachine.
-// ErrNoResult stands alone: the change is committed, but Apply was not called
-// for it here, or has not returned: this node got the change as a part of a snapshot, or the
-// subscription has ended.
-//
-// Once ctx has ended, the change is not sent again, although a copy in the network may still commit. The next
-// linearizable read on this subscription waits for that outcome: a change that it does not show never commits.
-//
-// To propose a change again is of use after ErrProposalExpired, and after an ErrNeverCommitted
-// that wraps nothing else, or only the error of ctx: then with a new one. Other refusals come again,
-// and at once: pause before the next attempt after ErrReplicaStopped, unless that wraps
-// ErrStorageFailed, which takes a restart; make none after the rest.
-func (s *Subscription) Propose(ctx context.Context, change []byte) (result any, err error) {
-	return s.sub.ProposeAndWait(ctx, bytes.Clone(change))
-}
-
-// Send proposes a change and does not wait for its outcome: it is applied here and
-// everywhere, or the error channel has a *ProposalError. It blocks while more than
-// Config.WindowBytes are pending. Changes that one goroutine sends are committed in
-// that order, also across the end of a session, unless that has a TTL. Send copies the change. An error
-// is a *ProposalError with ErrNeverCommitted, ErrNilProposal or ErrProposalTooLarge, and means that it was not proposed;
-// with the same ctx it would only come again.
-func (s *Subscription) Send(ctx context.Context, change []byte) error {
-	return s.sub.Send(ctx, bytes.Clone(change))
-}
-
-// ReadBarrier waits until the state machine here has applied all that was committed
-// anywhere before the call: what is read from it after that is not out of date
-// (linearizable). Without it, reads see a state that was everybody's at some time, and
-// may be behind. What Send has taken and is not committed yet is not waited for: a
-// Propose after it is, since changes keep their order. A Propose that has returned ErrOutcomeUnknown
-// is settled first, which may take a commit. Otherwise it takes a round trip to the
-// structure's leader, and from there one to a majority, unless this node has one of its
-// three voters. It writes nothing, but may wait for changes that are on their way to the
-// disks of a majority. Without a quorum it waits until ctx ends. Many at a time cost as
-// much as one. Not from within the state machine. Errors, each wrapped: ctx's, ErrClosed, and what
-// has ended the subscription (ErrDeleted, ErrRebuilt, ErrStateMachine).
-//
-// Under [WithReadDelay] it needs no round trip while reads continue. A change then counts as committed
-// once any subscriber has received it.
-func (s *Subscription) ReadBarrier(ctx context.Context) error {
-	return s.afterWait(s.sub.ReadBarrier(ctx))
-}
-
-// Errors hands out *ProposalError for what was sent by Send and is not committed, or
-// may not have been, and warnings; it is closed after the subscription has ended. When it is not read,
-// the oldest warnings are dropped; errors about proposals are kept, and fill the window
-// of Send and Propose. So do not propose from the goroutine that reads it: that may wait for itself.
-func (s *Subscription) Errors() <-chan error { return s.sub.Errors() }
-
-// Done is closed when the state machine receives no more changes, so that direct reads of it become stale.
-// Unlike Errors, it serves any number of goroutines.
-func (s *Subscription) Done() <-chan struct{} { return s.sub.Done() }
-
-// Err returns nil until Done is closed, and then the cause: ErrStateMachine with the panic and its stack,
-// ErrClosed after Unsubscribe or Shutdown, or another error that has ended the subscription, such as ErrDeleted.
-func (s *Subscription) Err() error { return s.sub.Err() }
-
-// Unsubscribe ends the subscription: nothing can be proposed any more, and what was is
-// settled and applied, which it waits for; and for a snapshot, if one is due, or was just made
-// on this node. When ctx ends first it returns its error, and the
-// subscription ends all the same when that is done. Shutdown and Leave end all subscriptions,
-// and a panic its own, without waiting until all that is committed is applied.
-// Not from within the state machine, or the function that Capture returns: it would wait for itself.
-//
-// If the subscription has a TTL or its state machine sees sessions, Unsubscribe also waits until the end
-// of the session has committed. Without a quorum it stops waiting for that after five seconds and returns nil.
-func (s *Subscription) Unsubscribe(ctx context.Context) error { return s.sub.Unsubscribe(ctx) }
-
-// RequireFeatureLevel raises the structure to a feature level, permanently, unless it has it already.
-// From then on only nodes that support the level can hold a replica or subscribe. If a member of the
-// structure is too old, the error is an *UpgradeError and the subscription continues. Without a quorum
-// it waits until ctx ends.
-func (s *Subscription) RequireFeatureLevel(ctx context.Context, level uint32) error {
-	return s.sub.RequireFeatureLevel(ctx, level)
-}
-
-// AvailableFeatureLevel returns the structure's feature level, or the highest one that all live nodes of
-// the cluster support if that is greater. Raising the structure to it locks out no running node.
-func (s *Subscription) AvailableFeatureLevel() uint32 { return s.sub.AvailableFeatureLevel() }
-
-// Logger returns the node's logger, for a package that wraps a subscription and has something to report.
-func (s *Subscription) Logger() *slog.Logger { return node.Logger(s) }
-
-// UseDiskReserve returns a context for proposing a change that shrinks the state, such as a deletion, or one that
-// such a change depends on. Propose waits while the disk of this node, or of a majority of the voters, is full.
-// Under this context it commits from the disks' reserve instead. Implement StateSizer too, so that the space is
-// then freed. The ready-made structures do both by themselves.
-func UseDiskReserve(ctx context.Context) context.Context { return raftgroup.UseDiskReserve(ctx) }
-
-// DiskFull returns ErrDiskFull, wrapped, while this node's disk is full, and otherwise nil. The local copy
-// may fall behind meanwhile. It is cheap enough to call for every request.
-func (s *Subscription) DiskFull() error { return s.sub.DiskFull() }
-
 // StateSizer is a StateMachine that can tell its size. CopyCat then takes a snapshot as soon as the state is much
 // smaller than the stored snapshot and log. Otherwise it learns that a state has shrunk only after more writes.
 // It also declares that every snapshot is the whole state, even an empty one: see [AllowEmpty].
@@ -263,4 +67,157 @@ type StateSizer interface {
 	// StateSize estimates how many bytes Capture would write, erring on the high side. It is called like Apply,
 	// and often: keep a running total. A negative result means unknown.
 	StateSize() int64
+}
+
+// Position identifies one call to a state machine: the cluster, the structure and its incarnation, the
+// log entry, and the call within that entry. That of a FeedEvent, or of a TypedMachine's change, may be
+// inside a call. It is comparable.
+//
+// Keep only its Index in replicated state: after copycat recover, old entries are replayed under the
+// new incarnation.
+//
+// It is an alias of [github.com/copycat-replication/copycat/raftgroup/api.Position], with these methods:
+//
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.IsZero]
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.Index] returns the index of the log entry.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.Compare] orders two positions.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.String] describes the position for logs.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.MarshalText] encodes it for URLs, headers and cookies.
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.UnmarshalText]
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.MarshalBinary]
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Position.UnmarshalBinary]
+type Position = engine.Position
+
+// Commit is the context of one call to a state machine. It is the same on every replica.
+//
+//   - First is the number of the first change. In a call without changes, it is the next change's number.
+//   - Time is the log time, in UTC. It never decreases.
+//   - Session proposed the changes, or is the subject of a session event.
+//   - Position increases with every call.
+//   - Epoch gives a floor for counters that must never repeat. See EpochObserver.
+//
+// It is an alias of [github.com/copycat-replication/copycat/raftgroup/api.Commit], with one method:
+//
+//   - [github.com/copycat-replication/copycat/raftgroup/api.Commit.Serial] is like First, but never repeats after
+//     a restore or a recovery. Use it as a fencing token.
+type Commit = engine.Commit
+
+// CommitApplier is a StateMachine that needs the time, proposer or position of its changes.
+type CommitApplier interface {
+	// ApplyCommit is called instead of Apply, under the same contract, with the changes of one log entry.
+	ApplyCommit(c Commit, changes [][]byte) (results []any)
+}
+
+// CommitChanges is one log entry of a batch. Its fields Commit and Changes are the arguments of ApplyCommit.
+// See [github.com/copycat-replication/copycat/raftgroup/api.CommitChanges].
+type CommitChanges = engine.CommitChanges
+
+// BatchApplier is a CommitApplier that takes several log entries in one call. A [Durable] then needs one transaction
+// for a backlog, and one for all the writes that commit while its previous transaction runs.
+type BatchApplier interface {
+	CommitApplier
+
+	// ApplyCommits is called instead of ApplyCommit, under the same contract, with the entries that are waiting. It
+	// returns one result for each change of the batch, in order. A Durable stores the Position of the last entry.
+	// The batch and its slices of changes are used again after the call.
+	//
+	// An error means that the storage has failed, and is no way to refuse a change. It ends the subscription as a panic
+	// does, with an ErrStateMachine that wraps it. The results are then ignored.
+	//
+	// Copies get different batches, so the state and the results must not depend on where a batch ends. A batch has at
+	// least one entry, and ends once it has 4,096 changes or 4 MiB, or before any other call to the state machine.
+	// A TimerHandler gets one entry at a time, because each entry may set a deadline that the next one has reached.
+	ApplyCommits(batch []CommitChanges) (results []any, err error)
+}
+
+// SessionID identifies a session within its structure. Every subscription proposes through a session.
+// Later sessions have greater IDs. Zero means none.
+// See [github.com/copycat-replication/copycat/raftgroup/api.SessionID].
+type SessionID = engine.SessionID
+
+// SessionChange says what happened to a session.
+// It is an alias of [github.com/copycat-replication/copycat/raftgroup/api.SessionChange], with the method
+// [github.com/copycat-replication/copycat/raftgroup/api.SessionChange.String].
+type SessionChange = engine.SessionChange
+
+// A session opens once and ends once, as closed or as expired.
+const (
+	// SessionOpened precedes the session's first change.
+	SessionOpened = engine.SessionOpened
+	// SessionClosed means that the session's node ended it, usually by Unsubscribe.
+	SessionClosed = engine.SessionClosed
+	// SessionExpired means that it timed out, its node restarted, or the structure was rebuilt.
+	SessionExpired = engine.SessionExpired
+)
+
+// SessionObserver is a StateMachine that tracks sessions, for example to release a dead owner's lock.
+type SessionObserver interface {
+	// OnSession reports a change of the session c.Session, in log order. It is called like Apply and must
+	// be as deterministic. Events that a snapshot covers are not repeated after Restore.
+	OnSession(c Commit, change SessionChange)
+}
+
+// TimerHandler is a StateMachine that acts at a log time, for example to expire a key. Both methods are
+// called like Apply and must be as deterministic.
+type TimerHandler interface {
+	// NextDeadline returns the earliest deadline in the state, or the zero time. It is called for every
+	// log entry, so it must be quick. Deadlines are part of the state: Capture and Restore must keep them.
+	NextDeadline() time.Time
+	// OnTimer handles every deadline at or before c.Time. It is called at the first log entry whose time
+	// reaches NextDeadline, before that entry's other calls. An idle structure gets an entry for the purpose.
+	OnTimer(c Commit)
+}
+
+// Durable is a StateMachine that keeps its state in storage of its own, and resumes from there without
+// Restore and without an initial Capture. Each call of ApplyCommit, OnTimer, OnSession and OnEpoch must store
+// Commit.Position atomically with its effect, or panic. Each effect then happens once, across crashes. Implement
+// [BatchApplier] too, or each log entry costs a transaction. After a failure, [KeepOpen] subscribes again.
+// A failure that lasts raises ConditionDatabaseFailed.
+//
+// Restore is still needed, for a copy that is new or older than its node's newest snapshot. It should fill a new
+// database without a position, and swap that in. Otherwise it must erase the stored position before it changes any
+// data, and lock readers out. Subscription.Read waits at every level until a database without a position has the
+// structure's state, and from the start of a Restore until one has succeeded.
+//
+// Before the first Restore of a database without a position, CopyCat calls Capture. If that writes over 64 KiB more
+// than Restore would read, the subscription ends with ErrExistingData, and the database is unchanged. Import it with
+// [CreateFromSnapshot]. To protect data of any size, return ErrExistingData from AppliedPosition, as the example does.
+//
+// After it has resumed, a snapshot of up to 4 KiB is refused until a later one differs, because it could be the
+// constant of a program that ignores the changes. Implement [StateSizer] to have it accepted at once.
+type Durable interface {
+	CommitApplier
+
+	// AppliedPosition returns the stored position, or the zero Position. Subscribe calls it, and returns
+	// its error as ErrStateMachine. A foreign position leaves the state untouched: Subscribe returns
+	// ErrForeignPosition, or the subscription ends with it once the replica can tell.
+	AppliedPosition() (Position, error)
+
+	// SavePosition stores a position without a change of the data. It is called like Apply: after a snapshot
+	// or a base with data was restored, and at each position where the structure takes a snapshot.
+	// An error ends the subscription.
+	SavePosition(p Position) error
+}
+
+// Digester is a StateMachine whose copies are compared with each other before each snapshot.
+type Digester interface {
+	// StateDigest returns bytes that are equal exactly when two states are, such as a hash. Nil skips the
+	// comparison. It is called like Apply, once for each snapshot, and changes wait for it.
+	StateDigest() []byte
+}
+
+// Epoch is the part of a structure's history that follows a restore, a recovery or a re-creation. Its field
+// Floor is greater than all numbers of earlier histories. See
+// [github.com/copycat-replication/copycat/raftgroup/api.Epoch].
+type Epoch = engine.Epoch
+
+// EpochObserver is a StateMachine whose own counters live on in other systems, such as fencing tokens or
+// revisions. After a restore, a recovery or a re-creation, Commit.First repeats numbers of the lost history.
+// Commit.Serial does not, and neither does a counter that continues from Commit.Epoch.Floor.
+//
+// The first subscriber whose state machine receives a Commit begins the epoch, before it proposes anything. That
+// raises the structure to feature level 2.
+type EpochObserver interface {
+	// OnEpoch reports that c.Epoch begins. It is called like Apply and must be as deterministic.
+	OnEpoch(c Commit)
 }

@@ -206,29 +206,6 @@ type MemberStatus struct {
 	Fate       string
 }
 
-// Options are those of a data structure: see the options of
-// AllocateNewDataStructure.
-type Options struct {
-	Voters                int
-	DataCenters           int // over which voters are spread; 0: as many as there are voters
-	LearnersPerDataCenter int
-	PinnedDataCenters     []string // empty: all
-	PreferredDataCenter   string   // of the leader; empty: any
-	SnapshotEntries       uint64
-	SnapshotBytes         uint64
-	ReadDelay             time.Duration // 0: none
-	VoterDataCenters      []string      // in the order of preference; empty: no list
-}
-
-func publicOptions(o engine.Options) Options {
-	return Options{
-		Voters: int(o.Voters), DataCenters: int(o.DataCenters), LearnersPerDataCenter: int(o.LearnersPerDataCenter),
-		PinnedDataCenters: slices.Clone(o.PinnedDataCenters), PreferredDataCenter: o.PreferredDataCenter,
-		SnapshotEntries: o.SnapshotEntries, SnapshotBytes: o.SnapshotBytes, ReadDelay: o.ReadDelay,
-		VoterDataCenters: slices.Clone(o.VoterDataCenters),
-	}
-}
-
 // Status implements CopyCat.
 func (a api) Status() Status { return a.status(a.node.Health().Conditions()) }
 
@@ -415,4 +392,24 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 		out.Superseded = append(out.Superseded, nodestatus.Kept{ID: o.ID.String(), Incarnation: o.Incarnation.String()})
 	}
 	return out
+}
+
+// listed names the first of some structures, and says what each waits for.
+func listed(structures []StructureStatus) (text string) {
+	for i, s := range structures {
+		if i == 3 {
+			return text + ", …"
+		}
+		name := s.ID.String()
+		if s.Catalog {
+			name = "the catalog"
+		} else if s.Name != "" {
+			name += fmt.Sprintf(" (%q)", s.Name)
+		}
+		text += fmt.Sprintf(", %s (%s)", name, s.Role)
+		if s.Waits != "" {
+			text += " [" + s.Waits + "]"
+		}
+	}
+	return text
 }

@@ -1,15 +1,20 @@
 package copycat
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/fault/ending"
 	"github.com/copycat-replication/copycat/internal/fault/quorum"
 	"github.com/copycat-replication/copycat/internal/node"
-	"github.com/copycat-replication/copycat/internal/structure/channels"
+	"github.com/copycat-replication/copycat/internal/observe/health"
 	"github.com/copycat-replication/copycat/internal/structure/keeper"
+	"github.com/copycat-replication/copycat/raftgroup"
 	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -110,86 +115,9 @@ func (r *subscribeRequest) subscribe(cc CopyCat, id *ID) (*Subscription, error) 
 	return sub, nil
 }
 
-// awaitCopy waits for the stored copy, or for a current one if there is none.
-func (s *Subscription) awaitCopy(ctx context.Context) (stored bool, err error) {
-	if stored, err := node.AwaitStored(ctx, s, engineOf(s)); stored || err != nil {
-		return stored, err
-	}
-	if err := s.sub.AwaitLevel(ctx); err != nil {
-		return false, err
-	}
-	return false, s.ReadBarrier(ctx)
-}
-
 func newSubscribeRequest(ctx context.Context, machine StateMachine) *subscribeRequest {
 	return &subscribeRequest{StateMachine: machine, ctx: ctx, config: engine.SubscriptionConfig{Machine: machine}}
 }
-
-// ReadLevel says how current a copy must be for a read. It is comparable. The zero value is Linearizable.
-type ReadLevel struct {
-	byPosition bool
-	position   Position
-	staleness  time.Duration
-}
-
-var (
-	// Linearizable reads see everything that was committed before the call. They cost a ReadBarrier.
-	Linearizable = ReadLevel{}
-	// LocalRead reads see the copy as it is, however old, even after the subscription has ended: see KeepOpen and
-	// ConditionFrozenReads. They wait or fail only on a Durable whose database may not be whole.
-	LocalRead = AtLeast(Position{})
-)
-
-// BoundedStaleness reads see everything that was committed more than d before the call. The first one costs a
-// ReadBarrier. While reads continue, CopyCat repeats the barrier in the background every d/2, so they need no
-// round trip if a barrier takes less than that. Without a quorum they wait once d has passed. Only this
-// node's clock is used, and it counts a suspend. A d of zero or less means Linearizable.
-func BoundedStaleness(d time.Duration) ReadLevel { return ReadLevel{staleness: max(d, 0)} }
-
-// Staleness returns the bound of a BoundedStaleness level, and zero for any other.
-func (l ReadLevel) Staleness() time.Duration { return l.staleness }
-
-// AtLeast reads see everything up to p, which may come from another node. They send no message, and wait
-// only if this copy is behind. The zero Position means LocalRead.
-func AtLeast(p Position) ReadLevel { return ReadLevel{byPosition: true, position: p} }
-
-// Read waits until the state machine is as current as level requires. Read from the state machine
-// afterwards. The errors are those of ReadBarrier, and ErrForeignPosition. Do not call it from within
-// the state machine.
-func (s *Subscription) Read(ctx context.Context, level ReadLevel) (err error) {
-	if level.byPosition {
-		err = s.sub.ReadAtLeast(ctx, level.position)
-	} else {
-		err = s.sub.ReadFresh(ctx, level.staleness)
-	}
-	if level != LocalRead {
-		err = s.afterWait(err)
-	}
-	if err != nil || s.frozen == nil {
-		return err
-	}
-	if e := s.sub.EndSignal().Load(); e != nil && keeper.IsReplacement(e.Cause) {
-		s.frozen.Note(e, time.Now())
-	}
-	return nil
-}
-
-// Position covers every Propose that has returned here, and everything that has been read from the state
-// machine. Pass it to AtLeast on another node for read-your-writes and monotonic reads. It is zero until
-// delivery begins. It includes a call that is still running, so a Durable stores Commit.Position instead.
-func (s *Subscription) Position() Position { return s.sub.Position() }
-
-// RequireQuorum returns a context under which calls fail with ErrNoQuorum instead of waiting for a quorum.
-// That holds for the methods of Subscription, Channels and Feed, and for the watches and blocking calls of all
-// ready-made structures. A call fails once its node has known no leader for five election timeouts, or has
-// no working replica. What the local copy can answer is still answered. The context itself does not end.
-//
-// A write that fails this way may have happened only if the error also matches ErrOutcomeUnknown. Later calls
-// fail at once until the quorum is back, so pause before a retry, or turn to another node.
-func RequireQuorum(ctx context.Context) context.Context { return quorum.Require(ctx) }
-
-// IsQuorumRequired reports whether ctx is derived from RequireQuorum, for code that forwards calls.
-func IsQuorumRequired(ctx context.Context) bool { return quorum.IsRequired(ctx) }
 
 // LimitCommit returns a context under which [Subscription.Propose] gives up unless its change commits within a timeout.
 // A change that has committed by then waits for a slow state machine until ctx ends, so its caller gets the result.
@@ -197,50 +125,251 @@ func LimitCommit(ctx context.Context, timeout time.Duration) context.Context {
 	return quorum.LimitCommit(ctx, time.Now().Add(timeout))
 }
 
-// AllowStale returns a context under which SubscribeWith, and Open of every ready-made structure, need no quorum. They
-// return with the copy that this node has stored, however old. It holds only committed changes: after an orderly stop all
-// that the node had applied, and after a crash perhaps fewer. Read it with LocalRead. Writes and other reads wait
-// as usual, and the copy catches up by itself.
+// Subscribe implements CopyCat. A keyring in the request precedes that of Encrypted.
+func (a api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
+	if machine == nil {
+		return nil, fmt.Errorf("structure %s: %w", id, ErrNoProvider)
+	}
+	req, ok := machine.(*subscribeRequest)
+	if !ok {
+		req = newSubscribeRequest(context.Background(), machine)
+	}
+	req.receiver, req.config.Keyring = a, cmp.Or(req.config.Keyring, node.KeyringOf(a))
+	creation, err := collect(req.allocation)
+	if err != nil {
+		return nil, err
+	}
+	sub, err := a.subscribe(req.ctx, id, req.config, creation)
+	if err != nil {
+		return nil, err
+	}
+	s := &Subscription{nodeHandle: node.NewHandle(a.node, req.config.Keyring), id: *id, sub: sub}
+	if _, readyMade := req.config.Machine.(keeper.ReadyMade); !readyMade {
+		s.frozen = &a.node.Health().Frozen
+	}
+	return s, nil
+}
+
+// Subscription is a StateMachine's connection with its structure. All methods are
+// safe for concurrent use.
+type Subscription struct {
+	nodeHandle
+	id     ID
+	sub    engineSubscription
+	frozen *health.FrozenReads // nil if the state machine refuses reads by itself once it has stopped
+	typed  completenessChecker // nil except for a TypedMachine
+}
+
+// engineSubscription is a *raftgroup.Subscription. With a field of that type, every package that names CopyCat
+// would compile the engine's generic types again.
+type engineSubscription interface {
+	Send(context.Context, []byte) error
+	ProposeAndWait(context.Context, []byte) (result any, err error)
+	DiskFull() error
+
+	Session(context.Context) (*raftgroup.Session, error)
+	ProposeInSession(context.Context, SessionID, []byte) (result any, err error)
+	CloseSession(context.Context, SessionID) error
+
+	ReadBarrier(context.Context) error
+	ReadFresh(ctx context.Context, bound time.Duration) error
+	ReadAtLeast(context.Context, Position) error
+	ReadTime(context.Context) (time.Time, error)
+	Position() Position
+	QuorumContext(context.Context) (context.Context, context.CancelFunc)
+
+	AwaitLevel(context.Context) error
+	RequireFeatureLevel(context.Context, uint32) error
+	AvailableFeatureLevel() uint32
+
+	Errors() <-chan error
+	EndSignal() *ending.Signal
+	Done() <-chan struct{}
+	Err() error
+	Unsubscribe(context.Context) error
+}
+
+// engineOf returns the engine's side of a subscription, or nil for a mock's. As a method, it would expose that type.
+func engineOf(s *Subscription) *raftgroup.Subscription {
+	sub, _ := s.sub.(*raftgroup.Subscription)
+	return sub
+}
+
+// nodeHandle is embedded without exporting a field.
+type nodeHandle = node.Handle
+
+// Propose proposes a change and waits until it is committed, and applied by the state
+// machine here. It returns what Apply has returned for it, or nil. Propose copies the change.
+// It must not be called from within a method of the state machine.
 //
-// If the node has no copy, or one that was never current here, is quarantined or has diverged, the call waits for a
-// current one. SubscribeToDataStructureWith leaves both waits to [Channels.Read].
-func AllowStale(ctx context.Context) context.Context { return quorum.AllowStale(ctx) }
-
-// IsStaleAllowed reports whether ctx is derived from AllowStale, for code that wraps SubscribeWith.
-func IsStaleAllowed(ctx context.Context) bool { return quorum.IsStaleAllowed(ctx) }
-
-// QuorumContext lets a wait of your own honor RequireQuorum. If ctx is derived from that, the result also ends
-// when this node has no quorum for the structure, and its Err is then ErrNoQuorum. Call stop when done.
-func (s *Subscription) QuorumContext(ctx context.Context) (_ context.Context, stop context.CancelFunc) {
-	return s.sub.QuorumContext(ctx)
+// An error is a *ProposalError. With ErrNeverCommitted, ErrProposalExpired, ErrNilProposal or
+// ErrProposalTooLarge the change is not committed and will not be. With ErrOutcomeUnknown it
+// may have been, or may yet be: most often since ctx has ended, whose error is wrapped too. So is
+// ErrClosed where this node or the subscription has ended, ErrDeleted or ErrStateMachine.
+// ErrNoResult stands alone: the change is committed, but Apply was not called
+// for it here, or has not returned: this node got the change as a part of a snapshot, or the
+// subscription has ended.
+//
+// Once ctx has ended, the change is not sent again, although a copy in the network may still commit. The next
+// linearizable read on this subscription waits for that outcome: a change that it does not show never commits.
+//
+// To propose a change again is of use after ErrProposalExpired, and after an ErrNeverCommitted
+// that wraps nothing else, or only the error of ctx: then with a new one. Other refusals come again,
+// and at once: pause before the next attempt after ErrReplicaStopped, unless that wraps
+// ErrStorageFailed, which takes a restart; make none after the rest.
+func (s *Subscription) Propose(ctx context.Context, change []byte) (result any, err error) {
+	return s.sub.ProposeAndWait(ctx, bytes.Clone(change))
 }
 
-// SubscribeToDataStructureWithStringID implements CopyCat.
-func (a api) SubscribeToDataStructureWithStringID(text string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
-	s, err := ParseID(text)
+// Send proposes a change and does not wait for its outcome: it is applied here and
+// everywhere, or the error channel has a *ProposalError. It blocks while more than
+// Config.WindowBytes are pending. Changes that one goroutine sends are committed in
+// that order, also across the end of a session, unless that has a TTL. Send copies the change. An error
+// is a *ProposalError with ErrNeverCommitted, ErrNilProposal or ErrProposalTooLarge, and means that it was not proposed;
+// with the same ctx it would only come again.
+func (s *Subscription) Send(ctx context.Context, change []byte) error {
+	return s.sub.Send(ctx, bytes.Clone(change))
+}
+
+// Errors hands out *ProposalError for what was sent by Send and is not committed, or
+// may not have been, and warnings; it is closed after the subscription has ended. When it is not read,
+// the oldest warnings are dropped; errors about proposals are kept, and fill the window
+// of Send and Propose. So do not propose from the goroutine that reads it: that may wait for itself.
+func (s *Subscription) Errors() <-chan error { return s.sub.Errors() }
+
+// Done is closed when the state machine receives no more changes, so that direct reads of it become stale.
+// Unlike Errors, it serves any number of goroutines.
+func (s *Subscription) Done() <-chan struct{} { return s.sub.Done() }
+
+// Err returns nil until Done is closed, and then the cause: ErrStateMachine with the panic and its stack,
+// ErrClosed after Unsubscribe or Shutdown, or another error that has ended the subscription, such as ErrDeleted.
+func (s *Subscription) Err() error { return s.sub.Err() }
+
+// Unsubscribe ends the subscription: nothing can be proposed any more, and what was is
+// settled and applied, which it waits for; and for a snapshot, if one is due, or was just made
+// on this node. When ctx ends first it returns its error, and the
+// subscription ends all the same when that is done. Shutdown and Leave end all subscriptions,
+// and a panic its own, without waiting until all that is committed is applied.
+// Not from within the state machine, or the function that Capture returns: it would wait for itself.
+//
+// If the subscription has a TTL or its state machine sees sessions, Unsubscribe also waits until the end
+// of the session has committed. Without a quorum it stops waiting for that after five seconds and returns nil.
+func (s *Subscription) Unsubscribe(ctx context.Context) error { return s.sub.Unsubscribe(ctx) }
+
+// RequireFeatureLevel raises the structure to a feature level, permanently, unless it has it already.
+// From then on only nodes that support the level can hold a replica or subscribe. If a member of the
+// structure is too old, the error is an *UpgradeError and the subscription continues. Without a quorum
+// it waits until ctx ends.
+func (s *Subscription) RequireFeatureLevel(ctx context.Context, level uint32) error {
+	return s.sub.RequireFeatureLevel(ctx, level)
+}
+
+// AvailableFeatureLevel returns the structure's feature level, or the highest one that all live nodes of
+// the cluster support if that is greater. Raising the structure to it locks out no running node.
+func (s *Subscription) AvailableFeatureLevel() uint32 { return s.sub.AvailableFeatureLevel() }
+
+// Logger returns the node's logger, for a package that wraps a subscription and has something to report.
+func (s *Subscription) Logger() *slog.Logger { return node.Logger(s) }
+
+// UseDiskReserve returns a context for proposing a change that shrinks the state, such as a deletion, or one that
+// such a change depends on. Propose waits while the disk of this node, or of a majority of the voters, is full.
+// Under this context it commits from the disks' reserve instead. Implement StateSizer too, so that the space is
+// then freed. The ready-made structures do both by themselves.
+func UseDiskReserve(ctx context.Context) context.Context { return raftgroup.UseDiskReserve(ctx) }
+
+// DiskFull returns ErrDiskFull, wrapped, while this node's disk is full, and otherwise nil. The local copy
+// may fall behind meanwhile. It is cheap enough to call for every request.
+func (s *Subscription) DiskFull() error { return s.sub.DiskFull() }
+
+// WithSessionTTL makes the subscription's session expire when its node cannot reach the leader for ttl,
+// which ranges from one second to one year. An outage shorter than ttl does not end the session. Without
+// this option, a session expires when its node has been down for Config.ReplaceAfter, one minute at least.
+func WithSessionTTL(ttl time.Duration) SubscribeOption {
+	return func(r *subscribeRequest) error {
+		r.config.SessionTTL = ttl
+		return raftgroup.CheckSessionTTL(ttl)
+	}
+}
+
+// earlyExpiryTTL is the TTL of a session that expires early, unless WithSessionTTL sets another.
+const earlyExpiryTTL = 5 * time.Second
+
+// WithEarlyExpiry makes the subscription's session expire as soon as its node refuses connections, has restarted, or
+// has been silent for about a second. Between distant data centers, half a second can be enough.
+//
+// The session is then no lease: state machines may see its end before Session.Done is closed. Whatever its owner does
+// must be fenced, for example by ProposeInSession. A slow state machine does not end the session.
+//
+// The TTL still bounds how long an owner that is cut off believes in its session. It is five seconds, unless
+// WithSessionTTL sets it.
+func WithEarlyExpiry() SubscribeOption {
+	return func(r *subscribeRequest) error {
+		r.config.EarlyExpiry = true
+		r.config.SessionTTL = cmp.Or(r.config.SessionTTL, earlyExpiryTTL)
+		return nil
+	}
+}
+
+// Session is one session of a subscription, as its owner sees it. It is safe for concurrent use.
+type Session raftgroup.Session
+
+// Session waits until the subscription has a live session, and returns it. After a session is lost, the
+// subscription opens another one and proposes through that. A change that must belong to a particular
+// session should therefore carry its ID, for ApplyCommit to compare with Commit.Session.
+//
+// The error wraps that of ctx, or the reason why the subscription has ended.
+func (s *Subscription) Session(ctx context.Context) (*Session, error) {
+	session, err := s.sub.Session(ctx)
+	return (*Session)(session), err
+}
+
+// ProposeInSession is Propose for a change that commits in the given session of this subscription, or
+// never. If that session has ended, the error is ErrProposalExpired or ErrNeverCommitted. Zero means any session.
+// A node that proposes for another one uses it, so that the other can settle the change with CloseSession.
+func (s *Subscription) ProposeInSession(ctx context.Context, session SessionID, change []byte) (result any, err error) {
+	return s.sub.ProposeInSession(ctx, session, bytes.Clone(change))
+}
+
+// CloseSession ends a session of any subscription to this structure, and returns when that is committed.
+// Nothing commits in the session afterwards. Its owner gets the warning ErrSessionEnded and opens another one.
+// The errors are those of ReadBarrier, and ErrInvalidOptions for a session with a TTL.
+func (s *Subscription) CloseSession(ctx context.Context, session SessionID) error {
+	return s.sub.CloseSession(ctx, session)
+}
+
+// SessionStatus describes a live session of a structure.
+type SessionStatus struct {
+	ID     SessionID
+	NodeID string
+	// EarlyExpiry says that its subscription has [WithEarlyExpiry].
+	EarlyExpiry bool
+	// Preference says how much the structure prefers that node's data center. It is greatest for the one of
+	// [WithPreferredDataCenter] or [SetPrimaryDataCenter], and falls along the list of [WithVoterDataCenters].
+	// It is zero elsewhere.
+	Preference int
+}
+
+// Sessions lists the live sessions of all subscriptions to the structure, oldest first. It asks only this node's
+// replica, so it needs no quorum, and the answer may be stale. Do not call it from within the state machine.
+func (s *Subscription) Sessions(ctx context.Context) ([]SessionStatus, error) {
+	live, err := node.Sessions(ctx, s, s.id)
 	if err != nil {
-		return nil, nil, nil, nil, err
+		return nil, fmt.Errorf("structure %s: list the sessions: %w", s.id, err)
 	}
-	return a.SubscribeToDataStructure(s, provider)
+	all := make([]SessionStatus, len(live))
+	for i, session := range live {
+		all[i] = SessionStatus(session)
+	}
+	return all, nil
 }
 
-// SubscribeToDataStructure implements CopyCat.
-func (a api) SubscribeToDataStructure(s *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error) {
-	if provider == nil {
-		return nil, nil, nil, nil, fmt.Errorf("structure %s: %w", s, ErrNoProvider)
-	}
-	cfg := engine.SubscriptionConfig{Provider: engine.Provider(provider), AllowEmpty: channels.AllowsEmpty(engine.Provider(provider)), Keyring: node.KeyringOf(a)}
-	sub, err := a.subscribe(context.Background(), s, cfg, engine.OptionsChange{})
-	if err != nil {
-		return nil, nil, nil, nil, err
-	}
-	return sub.Propose(), sub.Commits(), sub.Errors(), sub.Consume, nil
-}
+// ID returns the ID under which state machines see the session.
+func (s *Session) ID() SessionID { return (*raftgroup.Session)(s).ID() }
 
-// ReadTime is ReadBarrier, and returns the log time at which the leader answered. All timers up to that
-// time have fired. The time is zero for a structure that does not use log time. A local read under
-// [WithReadDelay] returns a lower bound of the leader's present log time.
-func (s *Subscription) ReadTime(ctx context.Context) (time.Time, error) {
-	now, err := s.sub.ReadTime(ctx)
-	return now, s.afterWait(err)
-}
+// Done is closed when the session is lost or closed. With WithSessionTTL, that happens before any state
+// machine sees the end, even in a partition. A paused process cannot react in time, so guard external
+// resources with a fencing token, such as Commit.Serial. WithEarlyExpiry gives up that order.
+func (s *Session) Done() <-chan struct{} { return (*raftgroup.Session)(s).Done() }
+
+// Err is nil until Done is closed. Then it wraps ErrSessionEnded, and ErrClosed after Unsubscribe or Shutdown.
+func (s *Session) Err() error { return (*raftgroup.Session)(s).Err() }

@@ -220,14 +220,14 @@ func TestGoBlocksAreCompiled(t *testing.T) {
 		t.Errorf("found only %d Go blocks", found)
 	}
 
-	comment, _, _ := strings.Cut(readFile(t, "copycat.go"), "\npackage ")
+	comment, _, _ := strings.Cut(readFile(t, "doc.go"), "\npackage ")
 	blocks := commentBlock.FindAllString(comment, -1)
 	if len(blocks) == 0 {
 		t.Error("the package comment has no sample")
 	}
 	for _, block := range blocks {
 		if !strings.Contains(code, unindent(commentMarker.ReplaceAllString(block, ""))) {
-			t.Errorf("copycat.go: no example that runs contains this block:\n%s", block)
+			t.Errorf("doc.go: no example that runs contains this block:\n%s", block)
 		}
 	}
 }

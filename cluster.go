@@ -2,83 +2,14 @@ package copycat
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"time"
 
-	"github.com/copycat-replication/copycat/internal/control"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node"
-	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
-	"github.com/copycat-replication/copycat/internal/node/rpc"
-	"github.com/copycat-replication/copycat/internal/observe/health"
-	"github.com/copycat-replication/copycat/internal/structure/lifecycle"
-	"github.com/copycat-replication/copycat/raftgroup"
+	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
 )
-
-// NewCopyCat starts a node. On a data directory that has been in a cluster it
-// returns when its log is read and it has asked its peers, for a few seconds at most, what was deleted
-// meanwhile. It needs no peer for that, and finds the cluster again by itself. On an empty one it waits up to
-// Config.JoinTimeout for one of its peers: ErrNoCluster if none answers, unless
-// Config.Bootstrap lets it start a cluster then. With Config.BootstrapExpect it waits without a time limit.
-// Without peers, a node on loopback starts a cluster, and any other node needs Config.Bootstrap for that.
-//
-// Other errors: ErrConfig, ErrDataDir (which ErrLocked, ErrNewerFormat and
-// errors of the file system come wrapped in), ErrAddressInUse, ErrListen,
-// ErrWrongCluster, ErrDuplicateNode, ErrDiskFull and ErrStorageFailed. After an error nothing is left running, and the
-// directory can be used again.
-func NewCopyCat(config *Config) (CopyCat, error) {
-	return NewCopyCatContext(context.Background(), config)
-}
-
-// NewCopyCatContext is NewCopyCat, but stops waiting for DNS and peers when ctx ends, and returns
-// ctx's error then. Once it has returned a node, ctx has no effect.
-func NewCopyCatContext(ctx context.Context, config *Config) (CopyCat, error) {
-	a := &api{events: new(eventBus)}
-	if _, err := node.Start(ctx, (*nodeconfig.Config)(config), node.Owner{Event: a.events.tell, EndEvents: a.events.close, Attach: a.attach}); err != nil {
-		return nil, err
-	}
-	return *a, nil
-}
-
-// api is the one implementation of CopyCat. It converts between the public types and those of the node.
-// Encrypted, Existing and KeepOpen make copies with a keyring or rules. Copies with the same node, keyring and rules are equal.
-type api struct {
-	node.Handle
-	node       *node.Node
-	structures *lifecycle.Service
-	events     *eventBus
-	rules      subscribeRules
-}
-
-// attach connects the adapter with its node while that starts.
-func (a *api) attach(n *node.Node) control.PublicAPI {
-	a.Handle, a.node, a.structures = node.NewHandle(n, nil), n, n.Structures()
-	return control.PublicAPI{
-		Status: func(conditions []health.Condition) nodestatus.Status {
-			return wireStatus(a.status(conditions), conditions)
-		},
-		Error: a.publicError,
-	}
-}
-
-// publicError converts the engine's errors that list replicas.
-func (a api) publicError(conditions []health.Condition, err error) error {
-	if left, ok := errors.AsType[*raftgroup.UnhealthyError](err); ok {
-		return &UnhealthyError{Structures: a.structureStatuses(left.Left), Conditions: publicConditions(conditions), Err: left.Err}
-	}
-	if left, ok := errors.AsType[*raftgroup.VacateError](err); ok {
-		return &LeaveError{Structures: a.structureStatuses(left.Left), Also: left.Also, Err: left.Err}
-	}
-	return err
-}
-
-// WriteMetrics implements CopyCat.
-func (a api) WriteMetrics(w io.Writer) error { return a.node.WriteMetrics(w) }
-
-// Shutdown implements CopyCat.
-func (a api) Shutdown() { a.node.Shutdown() }
 
 // Leave implements CopyCat.
 func (a api) Leave(ctx context.Context) error {
@@ -109,24 +40,122 @@ func (e *LeaveError) Error() string {
 // Unwrap makes errors.Is see why.
 func (e *LeaveError) Unwrap() error { return e.Err }
 
-// listed names the first of some structures, and says what each waits for.
-func listed(structures []StructureStatus) (text string) {
-	for i, s := range structures {
-		if i == 3 {
-			return text + ", …"
-		}
-		name := s.ID.String()
-		if s.Catalog {
-			name = "the catalog"
-		} else if s.Name != "" {
-			name += fmt.Sprintf(" (%q)", s.Name)
-		}
-		text += fmt.Sprintf(", %s (%s)", name, s.Role)
-		if s.Waits != "" {
-			text += " [" + s.Waits + "]"
-		}
+// Errors of RemoveNode.
+var (
+	// ErrNodeAlive means that some node still sees the node alive. A crash takes gossip some seconds to notice.
+	ErrNodeAlive = removal.ErrNodeAlive
+	// ErrUnknownNode means that the cluster knows no node with that name or ID.
+	ErrUnknownNode = removal.ErrUnknownNode
+	// ErrAmbiguousNode means that a name could stand for several nodes. The text lists their IDs.
+	ErrAmbiguousNode = names.ErrAmbiguous
+)
+
+// RemoveNode removes another node that is permanently gone, as copycat remove-node does. The leaders replace its
+// replicas without waiting for Config.ReplaceAfter. nameOrID is the node's Config.NodeName or its ID.
+// To retire a node that still runs, call its Leave instead.
+//
+// Add the replacement first. Without a spare node, a structure with three voters keeps one voter and one learner, so
+// one disk alone acknowledges its writes until a node is added. Five voters become three.
+//
+// The call returns nil when all live nodes have recorded the removal, none of their replicas lists the node, and they
+// include a majority of the catalog's voters. It does not wait for a node whose disk is full once the others are done.
+// A structure without a quorum cannot drop the node, and a caller that is cut off gets no confirmation, so give ctx a
+// deadline. If ctx ends first, the error says what is missing, and a recorded removal continues. A removed node that
+// returns is admitted again.
+//
+// A name means the node of that name that is down. If none is down and one runs, the call fails with ErrNodeAlive, also
+// after it has removed a former node of that name: see [RemoveFormerNode]. Otherwise it is safe to repeat the call.
+// Use the ID to remove a replacement that has failed too.
+//
+// It refuses with [ErrNodeAlive], [ErrUnknownNode] or [ErrAmbiguousNode]. Other errors are ErrClosed, and
+// errors.ErrUnsupported if cc did not come from NewCopyCat.
+func RemoveNode(ctx context.Context, cc CopyCat, nameOrID string) error {
+	return removeNode(ctx, cc, nameOrID, removal.Present)
+}
+
+// RemoveFormerNode is [RemoveNode] for a machine that has a new disk, as copycat remove-node -former. It also succeeds
+// if the voting node that had the name is gone already, and the node that has it now runs. That node stays a member.
+func RemoveFormerNode(ctx context.Context, cc CopyCat, nameOrID string) error {
+	return removeNode(ctx, cc, nameOrID, removal.Former)
+}
+
+func removeNode(ctx context.Context, cc CopyCat, nameOrID string, meant removal.Meaning) error {
+	n, err := node.Of(cc)
+	if err == nil {
+		err = n.RemoveNode(ctx, nameOrID, meant)
 	}
-	return text
+	if err != nil {
+		return fmt.Errorf("remove a node: %w", err)
+	}
+	return nil
+}
+
+// NearestDataCenters lists the data centers that have a voting node: this node's own first, and then the others by
+// their round trip from this node. A data center that does not answer within three seconds comes last. So a list
+// that was made during an outage stays wrong after it.
+//
+// Each call measures anew, which takes a few round trips to the farthest data center. It needs no quorum, and works
+// with nodes of every release. The errors are that of ctx, ErrClosed, and errors.ErrUnsupported if cc is a wrapper or a mock.
+func NearestDataCenters(ctx context.Context, cc CopyCat) ([]string, error) {
+	n, err := node.Of(cc)
+	if err != nil {
+		return nil, err
+	}
+	names, err := n.NearestDataCenters(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("measure the data centers: %w", err)
+	}
+	return names, nil
+}
+
+// SetPrimaryDataCenter names the data center that all structures prefer, and the catalog too, as if each had
+// [WithPreferredDataCenter]. A structure's own preference and pins come first. In a cluster of two data
+// centers the primary one gets every majority, so that the loss of the other stops nothing. The empty name
+// means none. The cluster stores the name; backups do not.
+//
+// For a planned switch-over, name the other data center while both run. The call returns when leaders and
+// voters have moved. If ctx ends after the name was stored, the error says so, and the moves continue.
+//
+// A name without a live voting node is ErrInvalidOptions. The catalog must have its quorum (ErrCatalogUnavailable).
+func SetPrimaryDataCenter(ctx context.Context, cc CopyCat, name string) error {
+	n, err := node.Of(cc)
+	if err != nil {
+		return err
+	}
+	if err := n.SetPrimary(ctx, name); err != nil {
+		return fmt.Errorf("set the primary data center to %q: %w", name, err)
+	}
+	return nil
+}
+
+// PrimaryDataCenter returns the name that SetPrimaryDataCenter has stored, or "". It needs no quorum, so a
+// node that is cut off may return an earlier one. A node that has not read the catalog yet waits until ctx
+// ends (ErrCatalogUnavailable).
+func PrimaryDataCenter(ctx context.Context, cc CopyCat) (string, error) {
+	n, err := node.Of(cc)
+	if err != nil {
+		return "", err
+	}
+	return n.Primary(ctx)
+}
+
+// AwaitStandby waits until the standby site has stored all that a structure had committed before the call,
+// including its catalog record and, for a sharded store, its shards. Those changes then survive the loss of the
+// primary site. The standby site is the other data center of a cluster with two and a primary one.
+//
+// It takes about one round trip between the sites. While the standby is unreachable, it waits until ctx ends.
+// Structures lag separately, so call it between two writes if the second must not survive without the first.
+//
+// It returns ErrNoStandby at once if the cluster has no standby site or the structure cannot have a copy there.
+// It returns ErrRebuilt if a promotion or recovery has
+// ended the incarnation that this node last opened, until the program opens the structure again. With [KeepOpen],
+// that is when Get returns the new handle, or when ctx derives from the context of the new call of open.
+func AwaitStandby(ctx context.Context, cc CopyCat, id *ID) error {
+	n, err := node.Of(cc)
+	if err != nil {
+		return err
+	}
+	return n.AwaitStandby(ctx, id)
 }
 
 // PromoteOptions modify Promote.
@@ -259,30 +288,4 @@ func HoldUpgrade(ctx context.Context, cc CopyCat, hold bool) error {
 		return fmt.Errorf("change the hold on the upgrade: %w", err)
 	}
 	return nil
-}
-
-// CallHandler answers a [Call]. It runs concurrently, owns request, and must return when ctx ends. The caller
-// receives only the text of an error or a panic.
-type CallHandler func(ctx context.Context, request []byte) ([]byte, error)
-
-// HandleCalls serves the named service on this node until stop is called. stop does not wait for running
-// handlers, but Shutdown gives them two seconds. The errors are ErrConfig for a nil handler or a name in use, and errors.ErrUnsupported if cc
-// did not come from NewCopyCat.
-func HandleCalls(cc CopyCat, service string, handler CallHandler) (stop func(), err error) {
-	n, err := node.Of(cc)
-	if err != nil {
-		return nil, fmt.Errorf("handle service %q: %w", service, err)
-	}
-	return n.HandleCalls(service, rpc.Handler(handler))
-}
-
-// Call sends a request to a service on the node with that ID, and waits for the answer. It uses the cluster's
-// connections, with their authentication and encryption, and never retries. The handler has not run if the
-// error matches ErrNotDelivered. After any other error it may have.
-func Call(ctx context.Context, cc CopyCat, nodeID, service string, request []byte) ([]byte, error) {
-	n, err := node.Of(cc)
-	if err != nil {
-		return nil, rpc.Undelivered(nodeID, service, err)
-	}
-	return n.Call(ctx, nodeID, service, request)
 }
