@@ -15,7 +15,7 @@ import (
 
 // isSystemPackage reports whether the tests in a folder of the main module need the build tag system.
 func isSystemPackage(dir string) bool {
-	isQuick := dir == "internal/testing/houserules" || dir == "internal/testing/whole"
+	isQuick := slices.Contains([]string{"internal/testing/houserules", "internal/testing/publicapi", "internal/testing/whole"}, dir)
 	return !isQuick && moduleOf(dir) == "." && (covers("bench/...", dir) || covers("internal/testing/...", dir))
 }
 
