@@ -27,14 +27,18 @@ const (
 	Mixed Kind = "mixed"
 )
 
-const keyCount = 10_000
+// A map for puts or gets has keyCount keys, or fewer if their values would take more than mapBytes.
+const (
+	keyCount = 10_000
+	mapBytes = 32 << 20
+)
 
 // ErrOneProcess refuses -call for a node in a process of its own.
 var ErrOneProcess = fmt.Errorf("%w: -call needs all nodes in one process", load.ErrUnsupported)
 
 // Flag registers k as -call.
 func (k *Kind) Flag(f *flag.FlagSet) {
-	cli.Choice(f, k, "call", "measure this `call` instead of proposals, with -proposers all: put or get (of 10,000 keys, at random),\nlock (each caller locks and unlocks its own lock), keyed-lock (its own key of one lock set),\nqueue (each caller puts an item, takes one and acknowledges it)\nor mixed (gets and puts in turn, of 100,000 keys with a zipfian distribution)", "", Put, Get, Lock, KeyedLock, Queue, Mixed)
+	cli.Choice(f, k, "call", "measure this `call` instead of proposals, with -proposers all: put or get (at random, of 10,000 keys or as many as hold 32 MiB),\nlock (each caller locks and unlocks its own lock), keyed-lock (its own key of one lock set),\nqueue (each caller puts an item, takes one and acknowledges it)\nor mixed (gets and puts in turn, of 100,000 keys with a zipfian distribution)", "", Put, Get, Lock, KeyedLock, Queue, Mixed)
 }
 
 // Store is a running cluster with a client on each node.
@@ -72,7 +76,7 @@ func Start(ctx context.Context, kind Kind, l *load.Load, store Store) (load.Syst
 			return nil, err
 		}
 	}
-	keys := keyCount
+	keys := max(1, min(keyCount, mapBytes/p.Payload))
 	if kind == Mixed {
 		keys = mixedKeyCount
 	}
@@ -112,7 +116,7 @@ func (s *system) prepare(ctx context.Context, kind Kind, p load.Plan, caller int
 	switch kind {
 	case Put:
 		return func(ctx context.Context, payload []byte) error {
-			return s.store.Put(ctx, node, s.keys[rand.IntN(keyCount)], payload)
+			return s.store.Put(ctx, node, s.keys[rand.IntN(len(s.keys))], payload)
 		}, nil
 	case Mixed:
 		return s.prepareMixed(ctx, p, caller)
@@ -122,13 +126,13 @@ func (s *system) prepare(ctx context.Context, kind Kind, p load.Plan, caller int
 		cycle, err := s.store.NewLock(ctx, node, fmt.Sprintf("lock/%d", caller))
 		return func(ctx context.Context, _ []byte) error { return cycle(ctx) }, err
 	}
-	for i := caller; i < keyCount; i += p.Outstanding {
+	for i := caller; i < len(s.keys); i += p.Outstanding {
 		if err := s.store.Put(ctx, node, s.keys[i], make([]byte, p.Payload)); err != nil {
 			return nil, err
 		}
 	}
 	return func(ctx context.Context, _ []byte) error {
-		return s.get(ctx, node, s.keys[rand.IntN(keyCount)], p.Payload)
+		return s.get(ctx, node, s.keys[rand.IntN(len(s.keys))], p.Payload)
 	}, nil
 }
 

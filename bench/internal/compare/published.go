@@ -23,6 +23,14 @@ func published() []scenario {
 			about: "The cluster of the headline with a cluster key, which encrypts the traffic between its nodes, against the same cluster in clear text. Blocking callers at the leader.",
 		},
 		{
+			name: "bytes", cases: largeChanges(), seconds: 3, warmup: 1.5, dir: "/dev/shm",
+			about: "Large changes with the files in memory, with and without a cluster key. The peers send clear text. Proposals and channels have a process for each node. Puts go to a map of 32 MiB, on three nodes in one process.",
+		},
+		{
+			name: "bytes-disk", partOf: "bytes", cases: largeChangesOnDisk(), seconds: 3, warmup: 3,
+			about: "The blocking proposals of the scenario bytes, with the files on a disk. The limit is what three plain writers reach that sync every block, and the row \"of the disk\" is a system's share of it.",
+		},
+		{
 			name: "structures", cases: structures(), seconds: 2, warmup: 1,
 			about: "The map, locks and queue, with blocking callers on three nodes in one process: 10,000 keys, values of 128 B. NATS KV's gets are not linearizable, and its lock is two compare-and-swaps without expiry.",
 		},

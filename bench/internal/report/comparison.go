@@ -76,6 +76,8 @@ func (c *Case) Metrics() (out []Metric) {
 		return []Metric{perMonth}
 	case KindRate:
 		return []Metric{p99, p50, given, cpu, rss, anonymous}
+	case KindBytes:
+		return []Metric{rate, share, p99, cpu, rss}
 	case KindMixed:
 		return []Metric{rate, p50, p99, written, cpu, rss, anonymous}
 	case KindSteady:

@@ -149,6 +149,7 @@ const (
 	KindRate     = "rate"     // the throughput is given, so latency and cost are compared
 	KindSteady   = "steady"   // disk use is sampled under a given load
 	KindOverload = "overload" // more is offered than the system takes
+	KindBytes    = "bytes"    // large changes, with the share of the disk's rate that they reach
 	KindMixed    = "mixed"    // reads and updates in turn
 	KindSites    = "sites"    // a client in each data center
 	KindLatency  = "latency"  // only the latency is compared
