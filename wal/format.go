@@ -262,13 +262,10 @@ type frameHeader struct {
 	counter uint64 // 1, 2, 3, … per group
 }
 
-// sealFrame fills in the checksums of a frame that is complete otherwise, and
-// returns the chain behind it.
-func sealFrame(frame []byte, seed, prev uint32) uint32 {
-	chain := frameCRC(frame, prev)
+// sealFrame fills in the checksums of a frame that is complete otherwise, given the chain behind it.
+func sealFrame(frame []byte, seed, chain uint32) {
 	le.PutUint32(frame[4:], chain)
 	le.PutUint32(frame, crc32.Update(seed, castagnoli, frame[4:frameHeaderSize]))
-	return chain
 }
 
 // frameCRC continues the chain over all of the frame behind the checksums.
