@@ -19,6 +19,7 @@ func unpack(t rapid.TB, b []byte, large *assembler) []Message {
 	r := frameReader{r: bufio.NewReader(bytes.NewReader(b)), max: 1 << 20}
 	var all []Message
 	for {
+		r.room = large.room()
 		f, err := r.next()
 		if err != nil {
 			return all
@@ -264,5 +265,46 @@ func TestPatientGroupsTakeTurns(t *testing.T) {
 	}
 	if len(q.byGroup) > 0 {
 		t.Errorf("nothing waits, and there is %v", q.byGroup)
+	}
+}
+
+// A message of a change of 1 MiB and its headers is received into its final memory, and a larger one allocates
+// less than twice its size.
+func TestLargeMessageIsReceivedInPlace(t *testing.T) {
+	t.Parallel()
+	for size, most := range map[int]int{1<<20 + 200: 1<<20 + 200, 4<<20 + 200: 8 << 20} {
+		payload := bytes.Repeat([]byte("0123456789a"), size/11+1)[:size]
+		p := packer{piece: 256 << 10, queue: fifo{list: []Message{{Group: groupID(1), Payload: payload}}}}
+		var wire []byte
+		for p.loaded() {
+			wire = p.pack(wire)
+		}
+		r := frameReader{r: bufio.NewReader(bytes.NewReader(wire)), max: 1 << 20}
+		large := assembler{max: 8 << 20}
+		f, err := r.next()
+		if err != nil || large.first(f.body) != nil {
+			t.Fatalf("first piece: %v", err)
+		}
+		var got Message
+		allocated := cap(large.buf)
+		for whole := false; !whole; {
+			r.room = large.room()
+			if f, err = r.next(); err != nil {
+				t.Fatal(err)
+			}
+			fits := len(f.body) <= len(r.room)
+			if fits && &f.body[0] != &r.room[0] {
+				t.Fatalf("%d bytes: a piece that fits was read elsewhere", size)
+			}
+			if got, whole, err = large.more(f.body); err != nil {
+				t.Fatal(err)
+			}
+			if !fits {
+				allocated += max(cap(large.buf), cap(got.Payload))
+			}
+		}
+		if !bytes.Equal(got.Payload, payload) || allocated > most {
+			t.Errorf("%d bytes: unchanged %t, %d bytes allocated, want at most %d", size, bytes.Equal(got.Payload, payload), allocated, most)
+		}
 	}
 }
