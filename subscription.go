@@ -168,7 +168,7 @@ type engineSubscription interface {
 	DiskFull() error
 
 	Session(context.Context) (*raftgroup.Session, error)
-	ProposeInSession(context.Context, SessionID, []byte) (result any, err error)
+	ProposeCopy(context.Context, SessionID, []byte) (result any, err error)
 	CloseSession(context.Context, SessionID) error
 
 	ReadBarrier(context.Context) error
@@ -218,7 +218,7 @@ type nodeHandle = node.Handle
 // and at once: pause before the next attempt after ErrReplicaStopped, unless that wraps
 // ErrStorageFailed, which takes a restart; make none after the rest.
 func (s *Subscription) Propose(ctx context.Context, change []byte) (result any, err error) {
-	return s.sub.ProposeAndWait(ctx, bytes.Clone(change))
+	return s.sub.ProposeCopy(ctx, 0, change)
 }
 
 // Send proposes a change and does not wait for its outcome: it is applied here and
@@ -327,7 +327,7 @@ func (s *Subscription) Session(ctx context.Context) (*Session, error) {
 // never. If that session has ended, the error is ErrProposalExpired or ErrNeverCommitted. Zero means any session.
 // A node that proposes for another one uses it, so that the other can settle the change with CloseSession.
 func (s *Subscription) ProposeInSession(ctx context.Context, session SessionID, change []byte) (result any, err error) {
-	return s.sub.ProposeInSession(ctx, session, bytes.Clone(change))
+	return s.sub.ProposeCopy(ctx, session, change)
 }
 
 // CloseSession ends a session of any subscription to this structure, and returns when that is committed.

@@ -70,12 +70,24 @@ func (s *Subscription) ProposeAndWait(ctx context.Context, change []byte) (any, 
 // ProposeInSession is ProposeAndWait for a change that commits in the given session or never.
 // See copycat.Subscription.ProposeInSession.
 func (s *Subscription) ProposeInSession(ctx context.Context, session api.SessionID, change []byte) (any, error) {
+	return s.propose(ctx, (*subscription.Proposals).ProposeInSession, session, change)
+}
+
+// ProposeCopy is ProposeInSession for a change that the caller may reuse when the call has returned.
+func (s *Subscription) ProposeCopy(ctx context.Context, session api.SessionID, change []byte) (any, error) {
+	return s.propose(ctx, (*subscription.Proposals).ProposeCopy, session, change)
+}
+
+// proposeMethod proposes a change and waits for its result.
+type proposeMethod func(*subscription.Proposals, context.Context, api.SessionID, []byte) (any, error)
+
+func (s *Subscription) propose(ctx context.Context, method proposeMethod, session api.SessionID, change []byte) (any, error) {
 	if err := s.inner().RequireMachine(); err != nil {
 		return nil, err
 	}
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()
-	result, err := s.inner().Proposals().ProposeInSession(ctx, session, change)
+	result, err := method(s.inner().Proposals(), ctx, session, change)
 	return result, s.named(err)
 }
 

@@ -1,7 +1,6 @@
 package channels
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -148,7 +147,7 @@ func (h *Handle) Propose(ctx context.Context, change []byte) error {
 	if h.mayHaveSent.Load() {
 		h.sub.Flush(ctx) // if ctx ends, the subscription refuses the change
 	}
-	_, err := h.sub.ProposeAndWait(ctx, bytes.Clone(change))
+	_, err := h.sub.ProposeCopy(ctx, 0, change)
 	// Without a cause, the error means that the change came inside a snapshot, and Restore has returned.
 	if err != nil && err != api.ErrNoResult { //nolint:errorlint // see above
 		return err
