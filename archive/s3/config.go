@@ -5,15 +5,21 @@ import (
 	"fmt"
 	"io/fs"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/archive"
 )
+
+// bucketName is wider than AWS's rule, because old buckets and other servers have such names, as in Ceph's TENANT:BUCKET.
+var bucketName = regexp.MustCompile(`^[[:alnum:]][\w.:-]{1,61}[[:alnum:]]$`)
+
+// noBucketName matches misplaced dots and IP addresses.
+var noBucketName = regexp.MustCompile(`\.[.-]|-\.|^\d+(\.\d+){3}$`)
 
 // Config says where an archive is. Only Bucket is required.
 type Config struct {
@@ -77,8 +83,8 @@ func New(c Config) (archive.Store, error) { return newStore(c, systemNetwork, ni
 
 // newStore sends the requests for S3 to network, and those for credentials to sdkClient unless that is nil.
 func newStore(c Config, network network, sdkClient aws.HTTPClient) (archive.Store, error) {
-	if err := s3utils.CheckValidBucketName(c.Bucket); err != nil {
-		return nil, fmt.Errorf("%w: %w", copycat.ErrConfig, err)
+	if !bucketName.MatchString(c.Bucket) || noBucketName.MatchString(c.Bucket) {
+		return nil, fmt.Errorf("%w: Bucket name must have 3 to 63 letters, digits, dots or hyphens, and be no IP address", copycat.ErrConfig)
 	}
 	if (c.AccessKeyID == "") != (c.SecretAccessKey == "") {
 		return nil, fmt.Errorf("%w: set both AccessKeyID and SecretAccessKey, or neither", copycat.ErrConfig)
@@ -91,7 +97,7 @@ func newStore(c Config, network network, sdkClient aws.HTTPClient) (archive.Stor
 		}
 		s.prefix = prefix + "/"
 	}
-	first, err := s.connect(readSettings(), nil)
+	first, err := s.connect(readSettings())
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", copycat.ErrConfig, err)
 	}

@@ -2,117 +2,116 @@ package s3
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
-	"github.com/minio/minio-go/v7/pkg/s3utils"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 )
 
-// globalHost stands for all of AWS's regions. minio replaces it by the name of the bucket's region.
-const globalHost = "s3.amazonaws.com"
+// globalRegion is the SDK's name for globalHost.
+const globalRegion = "aws-global"
 
-// connection is a client for one endpoint and region. It never changes; the store replaces it.
+// connection says where requests go. It never changes; the store replaces it.
 type connection struct {
-	*minio.Core
+	options  s3.Options // without a region and keys
 	settings settings
-	// mayMove says that the region or the host is only a first guess, which the server may correct.
-	mayMove bool
+	server   *server // nil leaves the host to the SDK, which derives it from the region
+	region   string  // empty until the server has been asked
+	// guessed says that no setting has fixed the region, so the server may correct it.
+	guessed bool
 }
 
-// connect creates a client. It sends no request. correction is nil, or the answer by which the server has turned down
-// the region or the host of an earlier client.
-func (s *store) connect(set settings, correction *minio.ErrorResponse) (*connection, error) {
-	c := s.sources.config
-	given := cmp.Or(c.Endpoint, set.endpoint("S3"))
-	endpoint, ok := parseEndpoint(cmp.Or(given, globalHost))
-	if !ok || strings.Trim(endpoint.Path, "/") != "" {
-		return nil, errors.New("write the endpoint as https://HOST[:PORT] or http://HOST[:PORT]")
+// connect sends no request.
+func (s *store) connect(set settings) (*connection, error) {
+	config := s.sources.config
+	c := &connection{settings: set, region: cmp.Or(config.Region, set.env.Region)}
+	if given := cmp.Or(config.Endpoint, set.endpoint("S3")); given != "" {
+		endpoint, ok := parseEndpoint(given)
+		if !ok || strings.Trim(endpoint.Path, "/") != "" {
+			return nil, errors.New("write the endpoint as https://HOST[:PORT] or http://HOST[:PORT]")
+		}
+		c.server = newServer(endpoint, config)
+		c.region = cmp.Or(c.region, regionOf(endpoint))
 	}
-	transport, err := newTransport(false, cmp.Or(c.CAFile, set.caBundle()))
+	// A profile serves many programs, so its region need not be the bucket's.
+	if c.guessed = c.region == ""; c.guessed {
+		c.region = set.profile.Region
+	}
+	transport, err := newTransport(false, cmp.Or(config.CAFile, set.caBundle()))
 	if err != nil {
 		return nil, fmt.Errorf("the CA file: %w", err)
 	}
-	// A profile serves many programs, so its region need not be the bucket's. Without any region, minio asks the server.
-	fixedRegion := cmp.Or(c.Region, set.env.Region, s3utils.GetRegionFromURL(*endpoint))
-	region := cmp.Or(fixedRegion, set.profile.Region)
-	if correction != nil {
-		region = cmp.Or(fixedRegion, correction.Region)
+	c.options = clientOptions(watchStalls(s.network(transport)))
+	c.options.UsePathStyle = aws.ToBool(config.PathStyle)
+	if set.usesDualStack() {
+		c.options.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateEnabled
 	}
-	if given == "" && set.usesFIPS() {
-		region = cmp.Or(region, defaultRegion)
-		endpoint.Host = fipsHost(region, set.usesDualStack())
+	if set.usesFIPS() && c.server == nil {
+		c.options.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateEnabled
+		c.region = cmp.Or(c.region, defaultRegion) // the global host has no FIPS variant
 	}
-	options := &minio.Options{
-		Creds: credentials.New(s.keys), Secure: endpoint.Scheme == "https", MaxRetries: attempts,
-		Region: region, Transport: watchStalls(s.network(transport)),
-	}
-	// The global name does not serve newer regions or names with dots, so it is used only until the server objects.
-	givenGlobal := given != "" && endpoint.Hostname() == globalHost
-	keepsHost := given != "" && (!givenGlobal || correction == nil)
-	// minio signs the requests for a directory bucket with session keys of its own, and derives the host from its name.
-	if keepsHost && s3utils.IsAmazonEndpoint(*endpoint) && !s3utils.IsS3ExpressBucket(c.Bucket) {
-		options.Transport = s.pinHost(endpoint, options.Transport)
-	}
-	if c.PathStyle != nil {
-		options.BucketLookup = minio.BucketLookupDNS
-		if *c.PathStyle {
-			options.BucketLookup = minio.BucketLookupPath
-		}
-	}
-	client, err := minio.NewCore(endpoint.Host, options)
-	if err != nil {
-		return nil, err
-	}
-	client.SetS3EnableDualstack(set.usesDualStack() || strings.Contains(given, ".dualstack."))
-	guessedRegion := region != fixedRegion
-	return &connection{Core: client, settings: set, mayMove: guessedRegion || (givenGlobal && keepsHost)}, nil
+	return c, nil
 }
 
-func fipsHost(region string, dualStack bool) string {
-	if dualStack {
-		return "s3-fips.dualstack." + region + ".amazonaws.com"
+// client returns a client for one call. A lasting client would cache the keys, and hide their replacement.
+func (c *connection) client(keys aws.Credentials) *s3.Client {
+	options := c.options
+	options.Credentials = credentials.NewStaticCredentialsProvider(keys.AccessKeyID, keys.SecretAccessKey, keys.SessionToken)
+	options.Region = cmp.Or(c.region, globalRegion)
+	if c.server != nil {
+		options.Region = defaultRegion // the SDK accepts only host names here, but a private server's region is any text
+		options.EndpointResolverV2 = fixedEndpoint{*c.server, cmp.Or(c.region, defaultRegion)}
 	}
-	return "s3-fips." + region + ".amazonaws.com"
+	return s3.New(options)
+}
+
+// locate returns the store's connection, after asking the server for the bucket's region if that is unknown.
+func (s *store) locate(ctx context.Context, keys aws.Credentials) (*connection, error) {
+	c := s.connection.Load()
+	if c.region != "" {
+		return c, nil
+	}
+	located := *c
+	location, err := c.client(keys).GetBucketLocation(ctx, &s3.GetBucketLocationInput{Bucket: &s.bucket})
+	switch refused := responseOf(err); {
+	case err == nil && location.LocationConstraint == "EU": // the oldest buckets in Ireland
+		located.region = "eu-west-1"
+	case err == nil:
+		located.region = strings.TrimSpace(string(location.LocationConstraint))
+	case refused.isWrongRegion() || refused.Code == "AccessDenied" || refused.Code == "NotImplemented":
+		located.region = refused.Region
+	case refused.status == http.StatusNotFound: // even without a code, this cannot mean a missing object
+		return c, errorResponse{Code: "NoSuchBucket", status: refused.status}
+	default:
+		return c, err
+	}
+	located.region = cmp.Or(located.region, defaultRegion)
+	s.connection.CompareAndSwap(c, &located)
+	return &located, nil
 }
 
 // followRegion replaces a connection whose guess the server has turned down, and reports whether it has done so.
 func (s *store) followRegion(used *connection, err error) bool {
-	answer, _ := errors.AsType[minio.ErrorResponse](err)
-	if !used.mayMove || !isWrongRegion(answer) {
+	refused := responseOf(err)
+	namesAnother := refused.Code == "AccessDenied" && refused.Region != "" && refused.Region != used.region
+	// The global host does not serve newer regions or names with dots, so it is used only until the server objects.
+	isGlobal := used.server != nil && used.server.isGlobal
+	mayMove := used.guessed || isGlobal
+	if !mayMove || (!refused.isWrongRegion() && !namesAnother) {
 		return false
 	}
-	next, err := s.connect(used.settings, &answer)
-	if err != nil { // the caller reports the server's answer
-		return false
+	next := *used
+	if used.guessed {
+		next.region = refused.Region
 	}
-	s.connection.CompareAndSwap(used, next)
+	if isGlobal {
+		next.server = nil
+	}
+	s.connection.CompareAndSwap(used, &next)
 	return true
-}
-
-// isWrongRegion reports whether an answer says that the bucket is in another region.
-func isWrongRegion(answer minio.ErrorResponse) bool {
-	switch answer.Code {
-	case minio.AuthorizationHeaderMalformed, minio.InvalidRegion, "InvalidRegionName", "IllegalLocationConstraintException":
-		return true
-	}
-	return answer.StatusCode == http.StatusMovedPermanently || answer.StatusCode == http.StatusTemporaryRedirect
-}
-
-// parseEndpoint takes a bare host for an HTTPS URL.
-func parseEndpoint(text string) (_ *url.URL, ok bool) {
-	if !strings.Contains(text, "://") {
-		text = "https://" + text
-	}
-	u, err := url.Parse(text)
-	if err != nil {
-		return nil, false
-	}
-	isHTTP := u.Scheme == "https" || u.Scheme == "http"
-	hasExtras := u.User != nil || u.RawQuery != ""
-	return u, isHTTP && u.Host != "" && !hasExtras
 }

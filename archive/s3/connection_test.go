@@ -92,3 +92,34 @@ func onlyInRegion(region string) func(*http.Request) (*answer, error) {
 		return &answer{http.StatusMovedPermanently, "<Error><Code>PermanentRedirect</Code><Region>" + region + "</Region></Error>"}, nil
 	}
 }
+
+func TestServerIsAskedOnceForTheRegion(t *testing.T) {
+	location := func(region string) *answer {
+		return &answer{http.StatusOK, `<LocationConstraint xmlns="http://s3.amazonaws.com/doc/2006-03-01/">` + region + "</LocationConstraint>"}
+	}
+	for _, c := range []struct {
+		reply  *answer
+		region string
+	}{
+		{location("xx-new-1"), "xx-new-1"},
+		{location("EU"), "eu-west-1"},
+		{location(""), "us-east-1"},
+		{errorAnswer(http.StatusForbidden, "AccessDenied"), "us-east-1"},
+		{errorAnswer(http.StatusNotImplemented, "NotImplemented"), "us-east-1"},
+		{&answer{http.StatusBadRequest, "<Error><Code>AuthorizationHeaderMalformed</Code><Region>eu-south-2</Region></Error>"}, "eu-south-2"},
+	} {
+		aws := newCloud(t, "AWS_REGION=", "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=s")
+		aws.intercept(func(r *http.Request) (*answer, error) {
+			if r.URL.Query().Has("location") {
+				return c.reply, nil
+			}
+			return onlyInRegion(c.region)(r)
+		})
+		store := aws.open(Config{})
+		err := errors.Join(store.Create(t.Context(), "x", nil), store.Create(t.Context(), "y", nil))
+		want := "GET bucket.s3.amazonaws.com id" + strings.Repeat(", PUT bucket.s3."+c.region+".amazonaws.com id", 2)
+		if got := aws.seen(); err != nil || got != want {
+			t.Errorf("after %v, the requests are %q, want %q: %v", c.reply, got, want, err)
+		}
+	}
+}

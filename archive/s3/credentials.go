@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/aws/aws-sdk-go-v2/aws"
 )
 
 const (
@@ -23,19 +23,19 @@ const (
 )
 
 // keyCache holds the keys that sign requests. It replaces them before they expire, and keeps them for as long as
-// they are valid if that fails. It implements minio's credentials.Provider, which only reads what ensure has fetched.
+// they are valid if that fails.
 type keyCache struct {
 	// One goroutine at a time calls these. haveChanged reports whether the settings differ from those of the last keys.
-	fetch       func(ctx context.Context, hasValidKeys bool) (credentials.Value, error)
+	fetch       func(ctx context.Context, hasValidKeys bool) (aws.Credentials, error)
 	haveChanged func() bool
 
 	mu       sync.Mutex
-	current  credentials.Value
-	previous credentials.Value // a request in flight may be signed with these
-	rejected bool              // the server no longer knows the current keys
-	renewal  time.Time         // when to fetch keys even if no setting has changed
-	due      time.Time         // of the next refresh
-	running  *refresh          // or nil
+	current  aws.Credentials
+	previous aws.Credentials // a request in flight may be signed with these
+	rejected bool            // the server no longer knows the current keys
+	renewal  time.Time       // when to fetch keys even if no setting has changed
+	due      time.Time       // of the next refresh
+	running  *refresh        // or nil
 }
 
 // refresh is one look at the settings, and a call of fetch if that is needed. It outlives the request that has started it, by refreshTimeout at most.
@@ -76,7 +76,7 @@ func (c *keyCache) ensure(ctx context.Context) error {
 }
 
 func (c *keyCache) isValidLocked() bool {
-	expired := !c.current.Expiration.IsZero() && !time.Now().Before(c.current.Expiration)
+	expired := c.current.CanExpire && !time.Now().Before(c.current.Expires)
 	return c.current.AccessKeyID != "" && !expired && !c.rejected
 }
 
@@ -96,14 +96,13 @@ func (c *keyCache) run(r *refresh, valid, renewalDue bool) {
 	r.err = err
 	pause := refreshRetry
 	if err == nil {
-		keys.SignerType = credentials.SignatureV4
 		c.previous = c.current
 		c.current = keys
 		c.rejected = false
 		pause = rereadAfter
 	}
-	switch left := time.Until(c.current.Expiration); {
-	case c.current.Expiration.IsZero():
+	switch left := time.Until(c.current.Expires); {
+	case !c.current.CanExpire:
 	case err == nil:
 		pause = max(left-refreshBefore, left/2)
 	default:
@@ -131,7 +130,7 @@ func (c *keyCache) scheduleLocked() {
 
 // replace fetches keys in place of those that the server has rejected, unless another request has done so. It
 // reports whether they differ.
-func (c *keyCache) replace(ctx context.Context, rejected credentials.Value) (bool, error) {
+func (c *keyCache) replace(ctx context.Context, rejected aws.Credentials) (bool, error) {
 	c.mu.Lock()
 	c.rejected = c.rejected || areSame(c.current, rejected)
 	c.mu.Unlock()
@@ -139,26 +138,15 @@ func (c *keyCache) replace(ctx context.Context, rejected credentials.Value) (boo
 	return !areSame(c.keys(), rejected), err
 }
 
-func areSame(a, b credentials.Value) bool {
+func areSame(a, b aws.Credentials) bool {
 	return a.AccessKeyID == b.AccessKeyID && a.SecretAccessKey == b.SecretAccessKey && a.SessionToken == b.SessionToken
 }
 
-func (c *keyCache) keys() credentials.Value {
+func (c *keyCache) keys() aws.Credentials {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.current
 }
-
-// Retrieve implements credentials.Provider.
-func (c *keyCache) Retrieve() (credentials.Value, error) { return c.keys(), nil }
-
-// RetrieveWithCredContext implements credentials.Provider.
-func (c *keyCache) RetrieveWithCredContext(*credentials.CredContext) (credentials.Value, error) {
-	return c.keys(), nil
-}
-
-// IsExpired keeps minio from caching the keys too.
-func (c *keyCache) IsExpired() bool { return true }
 
 // redact removes the secrets from a text that a server has sent.
 func (c *keyCache) redact(text string) string {

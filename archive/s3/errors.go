@@ -8,8 +8,6 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/minio/minio-go/v7"
-
 	"github.com/copycat-replication/copycat"
 )
 
@@ -36,33 +34,34 @@ func (s *store) explain(op, name string, err error) error {
 	if err == nil {
 		return nil
 	}
-	_, ofNetwork := errors.AsType[*url.Error](err)
-	if answer, ok := errors.AsType[minio.ErrorResponse](err); ok {
+	if answer, ok := errors.AsType[errorResponse](err); ok {
 		err = s.interpret(op, answer)
-	} else if ofNetwork && errors.Is(err, fs.ErrPermission) { // a firewall's EPERM is no refusal by the server
-		err = errors.New(err.Error())
+	} else if ofNetwork, ok := errors.AsType[*url.Error](err); ok {
+		err = ofNetwork                       // without the SDK's account of its attempts
+		if errors.Is(err, fs.ErrPermission) { // a firewall's EPERM is no refusal by the server
+			err = errors.New(err.Error())
+		}
 	}
 	return fmt.Errorf("%s %s/%s: %w", op, s, name, err)
 }
 
 // rejectsKeys reports whether the server does not accept the keys of a request, whatever it asks for.
 func rejectsKeys(err error) bool {
-	answer, _ := errors.AsType[minio.ErrorResponse](err)
-	switch answer.Code {
+	switch responseOf(err).Code {
 	case "ExpiredToken", "TokenRefreshRequired", "InvalidToken", "InvalidAccessKeyId", "SignatureDoesNotMatch":
 		return true
 	}
 	return false
 }
 
-func (s *store) interpret(op string, answer minio.ErrorResponse) error {
-	code, status := answer.Code, answer.StatusCode
-	said := fmt.Sprintf("the server answers %.300q", s.keys.redact(code+": "+answer.Message))
+func (s *store) interpret(op string, answer errorResponse) error {
+	code, status := answer.Code, answer.status
+	said := fmt.Sprintf("the server answers %.300q", s.keys.redact(answer.Error()))
 	expired := code == "ExpiredToken" || code == "TokenRefreshRequired"
 	switch {
-	case code == minio.NoSuchBucket:
+	case code == "NoSuchBucket", code == "NoSuchKey" && op == "list":
 		return fmt.Errorf("%w: create the bucket %q, or correct its name or the endpoint", ErrNoBucket, s.bucket)
-	case code == minio.NoSuchKey && op != "create":
+	case code == "NoSuchKey" && op != "create":
 		return fs.ErrNotExist
 	case status == http.StatusPreconditionFailed:
 		return fs.ErrExist
@@ -70,7 +69,7 @@ func (s *store) interpret(op string, answer minio.ErrorResponse) error {
 		return fmt.Errorf("%s; %s", notRefusals[code], said)
 	case expired && !s.sources.areFixed():
 		return fmt.Errorf("the keys have expired, and will be fetched again; %s", said)
-	case isWrongRegion(answer) && status != http.StatusTemporaryRedirect:
+	case answer.isWrongRegion() && status != http.StatusTemporaryRedirect:
 		return fmt.Errorf("%w in this region: %s", ErrNoBucket, said)
 	case status == http.StatusForbidden || status == http.StatusUnauthorized || strings.HasSuffix(code, "Token"):
 		// Until an agent has written its file, the SDK signs with the machine's role, which may have no access.

@@ -23,7 +23,7 @@ func TestManualPolicyCoversTheRequests(t *testing.T) {
 		return reply, nil
 	})
 	store := c.open(Config{Bucket: "my-bucket", Prefix: "app"})
-	c.must(store.Create(t.Context(), "timeline/large", make([]byte, 17<<20))) // minio's own limit for one part is 16 MiB
+	c.must(store.Create(t.Context(), "timeline/large", make([]byte, 17<<20))) // a multipart upload would need further permissions
 	_, err := store.Read(t.Context(), "timeline/large")
 	c.must(err)
 	_, err = store.List(t.Context(), "timeline/", "timeline/a")
@@ -40,12 +40,13 @@ func serveBucket(r *http.Request) (permission, *answer) {
 	const bucket, objects = "arn:aws:s3:::my-bucket", "arn:aws:s3:::my-bucket/app/*"
 	key := strings.TrimPrefix(r.URL.Path, "/my-bucket")
 	readsBucket := r.Method == http.MethodGet && key == "/"
-	isPlainObject := strings.HasPrefix(key, "/app/") && r.URL.RawQuery == ""
+	onlyNamesOperation := len(r.URL.Query()) == 1 && r.URL.Query().Has("x-id")
+	isPlainObject := strings.HasPrefix(key, "/app/") && onlyNamesOperation
 	switch {
 	case readsBucket && r.URL.Query().Has("location"):
 		return permission{"s3:GetBucketLocation", bucket}, &answer{http.StatusOK, "<LocationConstraint>eu-west-1</LocationConstraint>"}
 	case readsBucket && r.URL.Query().Has("list-type"):
-		return permission{"s3:ListBucket", bucket}, &answer{http.StatusOK, "<ListBucketResult></ListBucketResult>"}
+		return permission{"s3:ListBucket", bucket}, &answer{http.StatusOK, "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>"}
 	case isPlainObject && r.Method == http.MethodGet:
 		return permission{"s3:GetObject", objects}, nil
 	case isPlainObject && r.Method == http.MethodPut:

@@ -90,6 +90,8 @@ func TestBadLocations(t *testing.T) {
 	isolate(t)
 	for location, text := range map[string]string{
 		"bucket/app":                                  "s3://BUCKET/PREFIX",
+		"s3://127.0.0.1/app":                          "Bucket name",
+		"s3://a..b/app":                               "Bucket name",
 		"s3://b/app":                                  "Bucket name",
 		"s3://id:secret+key@bucket":                   "must not hold credentials",
 		"s3://id:" + secret + "@bucket":               "s3://BUCKET/PREFIX",
@@ -125,7 +127,7 @@ func TestAnswersBecomeErrors(t *testing.T) {
 		store, err := s3.New(s3.Config{Bucket: "bucket", Prefix: "/app/", AccessKeyID: "id", SecretAccessKey: "other", SessionToken: secret,
 			Endpoint: serve(t, func(w http.ResponseWriter, r *http.Request) {
 				for name := range r.Header {
-					if strings.Contains(name, "Checksum") || name == "X-Amz-Trailer" || name == "Content-Encoding" {
+					if strings.Contains(name, "Checksum") || name == "X-Amz-Trailer" || name == "Content-Encoding" || name == "Accept-Encoding" {
 						t.Errorf("compatible servers refuse the header %s", name)
 					}
 				}
@@ -179,7 +181,12 @@ func TestSTSUsesTheCABundleAndTheEndpoint(t *testing.T) {
 }
 
 func TestSourcesOfCredentials(t *testing.T) {
-	role := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+	role := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/api/token") || strings.HasSuffix(r.URL.Path, "/security-credentials/") {
+			w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "60")
+			_, _ = fmt.Fprint(w, "name")
+			return
+		}
 		_, _ = fmt.Fprintf(w, `{"Code":"Success","AccessKeyId":"role","SecretAccessKey":%q,"Token":"t","Expiration":%q}`, secret, time.Now().Add(time.Hour).Format(time.RFC3339))
 	})
 	file := write(t, "[other]\naws_access_key_id = file\naws_secret_access_key = "+secret+"\n")
@@ -195,6 +202,7 @@ func TestSourcesOfCredentials(t *testing.T) {
 		"no profile":                    {variables{"AWS_SHARED_CREDENTIALS_FILE": file, "AWS_PROFILE": "typo"}, "", `"typo"`},
 		"corrupt file":                  {variables{"AWS_SHARED_CREDENTIALS_FILE": write(t, "[default]\n"+secret+"\n")}, "", "no keys"},
 		"container":                     {variables{"AWS_CONTAINER_CREDENTIALS_FULL_URI": role + "/role"}, "role", ""},
+		"machine":                       {variables{"AWS_EC2_METADATA_DISABLED": "false"}, "role", ""},
 		"disabled":                      {variables{"AWS_EC2_METADATA_SERVICE_ENDPOINT": role}, "", "AWS_EC2_METADATA_DISABLED"},
 	} {
 		t.Run(name, func(t *testing.T) {

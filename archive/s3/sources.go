@@ -21,7 +21,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 	"github.com/aws/smithy-go/logging"
-	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
 const (
@@ -60,24 +59,21 @@ func (s *sources) areFixed() bool { return s.fixedKeys().HasKeys() }
 func (s *sources) haveChanged() bool { return !reflect.DeepEqual(readSettings(), s.used) }
 
 // fetch returns new keys. hasValidKeys says that the caller can do without them for now.
-func (s *sources) fetch(ctx context.Context, set settings, hasValidKeys bool) (credentials.Value, error) {
+func (s *sources) fetch(ctx context.Context, set settings, hasValidKeys bool) (aws.Credentials, error) {
 	if err := set.checkEndpoint(); err != nil && s.config.Endpoint == "" {
-		return credentials.Value{}, explainSource(set, err)
+		return aws.Credentials{}, explainSource(set, err)
 	}
 	keys := s.fixedKeys()
 	if !keys.HasKeys() {
 		var err error
 		if keys, err = s.askSDK(ctx, set, hasValidKeys); err != nil {
-			return credentials.Value{}, explainSource(set, err)
+			return aws.Credentials{}, explainSource(set, err)
 		}
 	}
 	s.used = set
-	value := credentials.Value{AccessKeyID: keys.AccessKeyID, SecretAccessKey: keys.SecretAccessKey, SessionToken: keys.SessionToken}
 	// The SDK cuts the life of a machine's keys to an hour. So they count as valid until the server rejects them.
-	if keys.CanExpire && keys.Source != ec2rolecreds.ProviderName {
-		value.Expiration = keys.Expires
-	}
-	return value, nil
+	keys.CanExpire = keys.CanExpire && keys.Source != ec2rolecreds.ProviderName
+	return keys, nil
 }
 
 func (s *sources) askSDK(ctx context.Context, set settings, hasValidKeys bool) (none aws.Credentials, _ error) {

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/aws/aws-sdk-go-v2/credentials/logincreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
 )
 
@@ -48,6 +49,15 @@ func TestCachedLogin(t *testing.T) {
 			aws.expectRequests("GET portal.sso.eu-north-1.amazonaws.com, " + toBucket + "sso")
 		})
 	}
+}
+
+func TestSessionOfAWSLogin(t *testing.T) {
+	aws := newCloud(t, "~/.aws/config=[default]\nlogin_session = user")
+	cache, err := logincreds.StandardCachedTokenFilepath("user", "")
+	aws.must(err)
+	aws.set(cache + `={"clientId":"c","refreshToken":"r","dpopKey":"k","accessToken":` +
+		`{"accessKeyId":"login","secretAccessKey":"s","sessionToken":"t","accountId":"1","expiresAt":"2199-01-01T00:00:00Z"}}`)
+	aws.expectRequests(toBucket + "login")
 }
 
 func TestContainersTokenGoesOnlyToItsAgent(t *testing.T) {

@@ -26,7 +26,7 @@ func countStalls(ctx context.Context) context.Context {
 	return context.WithValue(ctx, stallsKey{}, new(atomic.Int32))
 }
 
-// watchStalls ends an attempt in which no byte moves. minio then tries again, on another connection.
+// watchStalls ends an attempt in which no byte moves. The SDK then tries again, on another connection.
 func watchStalls(next http.RoundTripper) http.RoundTripper {
 	return roundTripper(func(request *http.Request) (*http.Response, error) {
 		a := newAttempt(request)

@@ -1,16 +1,14 @@
 package s3
 
 import (
+	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"net"
 	"net/http"
-	"net/url"
 	"os"
 	"strings"
 	"time"
-
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/signer"
 )
 
 // idleTimeout ends the goroutines of a store that is no longer used, since it has no Close.
@@ -27,11 +25,16 @@ func (f roundTripper) RoundTrip(request *http.Request) (*http.Response, error) {
 
 // newTransport trusts the CAs in those files that are named. It trusts the system's too if withSystem is set, or none is named.
 func newTransport(withSystem bool, caFiles ...string) (*http.Transport, error) {
-	t, err := minio.DefaultTransport(true)
-	if err != nil {
-		return nil, err
+	t := &http.Transport{
+		Proxy:                 http.ProxyFromEnvironment,
+		DialContext:           (&net.Dialer{Timeout: 30 * time.Second}).DialContext,
+		TLSClientConfig:       &tls.Config{MinVersion: tls.VersionTLS12},
+		TLSHandshakeTimeout:   10 * time.Second,
+		ResponseHeaderTimeout: time.Minute,
+		MaxIdleConnsPerHost:   16,
+		IdleConnTimeout:       idleTimeout,
+		DisableCompression:    true, // an object is read as it was stored
 	}
-	t.IdleConnTimeout = idleTimeout
 	if strings.Join(caFiles, "") == "" {
 		return t, nil
 	}
@@ -55,33 +58,4 @@ func newTransport(withSystem bool, caFiles ...string) (*http.Transport, error) {
 	}
 	t.TLSClientConfig.RootCAs = pool
 	return t, nil
-}
-
-// pinHost sends every request to the endpoint as it was given. minio replaces a name of AWS by one from its own
-// table, and has no option against that. The signature covers the host, so such a request is signed again.
-func (s *store) pinHost(endpoint *url.URL, next http.RoundTripper) http.RoundTripper {
-	given := endpoint.Host
-	if endpoint.Scheme == "https" {
-		given = strings.TrimSuffix(given, ":443")
-	} else {
-		given = strings.TrimSuffix(given, ":80")
-	}
-	return roundTripper(func(request *http.Request) (*http.Response, error) {
-		host := given
-		if request.URL.Host != given && strings.HasPrefix(request.URL.Host, s.bucket+".") {
-			host = s.bucket + "." + given
-		}
-		// The header ends in /DATE/REGION/SERVICE/aws4_request before its first comma.
-		credential, _, _ := strings.Cut(request.Header.Get("Authorization"), ",")
-		scope := strings.Split(credential, "/")
-		if request.URL.Host == host || len(scope) < 5 {
-			return next.RoundTrip(request)
-		}
-		request = request.Clone(request.Context())
-		request.URL.Host = host
-		request.Host = host
-		request.Header.Del("X-Amz-Security-Token")
-		keys, region := s.keys.keys(), scope[len(scope)-3]
-		return next.RoundTrip(signer.SignV4(*request, keys.AccessKeyID, keys.SecretAccessKey, keys.SessionToken, region))
-	})
 }

@@ -2,20 +2,26 @@ package s3
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/minio/minio-go/v7/pkg/signer"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 )
 
 func TestEndpointIsUsedAsGiven(t *testing.T) {
 	for _, c := range []struct{ bucket, endpoint, setting, host string }{
 		{"bucket", "", "", "bucket.s3.eu-west-1.amazonaws.com"},
+		{"bucket", "", "AWS_REGION=xx-new-1", "bucket.s3.xx-new-1.amazonaws.com"},
+		{"bucket", "", "AWS_REGION=eusc-de-east-1", "bucket.s3.eusc-de-east-1.amazonaws.eu"},
 		{"bucket", "", "AWS_USE_DUALSTACK_ENDPOINT=true", "bucket.s3.dualstack.eu-west-1.amazonaws.com"},
 		{"bucket", "", "AWS_ENDPOINT_URL_S3=https://s3-eu-west-1.amazonaws.com", "bucket.s3-eu-west-1.amazonaws.com"},
 		{"bucket", "s3.eu-west-1.amazonaws.com:443", "AWS_USE_DUALSTACK_ENDPOINT=true", "bucket.s3.eu-west-1.amazonaws.com"},
@@ -23,25 +29,40 @@ func TestEndpointIsUsedAsGiven(t *testing.T) {
 		{"bucket", "s3.amazonaws.com", "", "bucket.s3.amazonaws.com"},
 		{"bucket", "s3.xx-new-1.amazonaws.com", "AWS_REGION=xx-new-1", "bucket.s3.xx-new-1.amazonaws.com"},
 		{"bucket", "bucket.vpce-1.s3.eu-west-1.vpce.amazonaws.com", "", "bucket.bucket.vpce-1.s3.eu-west-1.vpce.amazonaws.com"},
+		{"bucket", "s3.example.test", "AWS_REGION=zone:one AWS_USE_FIPS_ENDPOINT=true", "s3.example.test"},
+		{"tenant:Old_Bucket", "s3.example.test", "", "s3.example.test"},
+		{"bucket", "oss-cn-hangzhou.aliyuncs.com", "", "bucket.oss-cn-hangzhou.aliyuncs.com"},
+		{"my.bucket", "", "", "s3.eu-west-1.amazonaws.com"},
 		{"my.bucket", "s3.eu-west-1.amazonaws.com:8443", "", "s3.eu-west-1.amazonaws.com:8443"},
 	} {
 		aws := newCloud(t, strings.Fields(c.setting)...)
 		synctest.Test(t, func(t *testing.T) { // the clock stands still, so the signature can be repeated
 			aws.intercept(func(r *http.Request) (*answer, error) {
-				region := strings.Split(r.Header.Get("Authorization"), "/")[2]
-				want := signer.SignV4(*r.Clone(t.Context()), "id", secret, "token", region)
-				if r.Host != r.URL.Host || r.Header.Get("Authorization") != want.Header.Get("Authorization") {
+				if r.Host != "" && r.Host != r.URL.Host || r.Header.Get("Authorization") != signature(t, r, os.Getenv("AWS_REGION")) {
 					t.Errorf("%+v: the signature does not cover the host %s", c, r.Host)
 				}
 				return nil, nil
 			})
 			store := aws.open(Config{Bucket: c.bucket, Endpoint: c.endpoint, AccessKeyID: "id", SecretAccessKey: secret, SessionToken: "token"})
-			err := store.Create(t.Context(), "x", []byte("data"))
+			err := store.Create(t.Context(), "x +é", []byte("data"))
 			if got := aws.seen(); err != nil || got != "PUT "+c.host+" id" {
 				t.Errorf("%+v: got %q: %v", c, got, err)
 			}
 		})
 	}
+}
+
+// signature signs a request with the body "data" again, for the host to which it is sent.
+func signature(t *testing.T, r *http.Request, region string) string {
+	r = r.Clone(t.Context())
+	r.Host = r.URL.Host
+	keys := aws.Credentials{AccessKeyID: "id", SecretAccessKey: secret, SessionToken: "token"}
+	err := v4.NewSigner().SignHTTP(t.Context(), keys, r, fmt.Sprintf("%x", sha256.Sum256([]byte("data"))), "s3", region, time.Now(),
+		func(o *v4.SignerOptions) { o.DisableURIPathEscaping = true })
+	if err != nil {
+		t.Error(err)
+	}
+	return r.Header.Get("Authorization")
 }
 
 func TestPathStyleAtAVPCEndpoint(t *testing.T) {
