@@ -13,7 +13,7 @@ import (
 type descendant struct {
 	pid, parent, group int
 	name               string
-	stopped, runnable  bool
+	stopped            bool
 	ignored            uint64 // a bit for each signal, from SIGHUP on
 	// nested says that it belongs to another copycat lock, whose supervisor passes signals on to it.
 	nested bool
@@ -32,7 +32,6 @@ func readProcess(entry string) (p descendant, _ bool) {
 		return p, false
 	}
 	p = descendant{pid: pid, name: string(stat[open+1 : shut]), stopped: fields[statState] == "T"}
-	p.runnable = fields[statState] == "R"
 	p.parent, _ = strconv.Atoi(fields[statParent]) // the kernel writes numbers
 	p.group, _ = strconv.Atoi(fields[statGroup])
 	p.ignored, _ = strconv.ParseUint(fields[statIgnored], 10, 64)
