@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/node/config/setting"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
@@ -139,7 +140,7 @@ func (f *flagValues) start(cc copycat.CopyCat) error {
 				return
 			}
 			n.Archiving().Log.Error("cannot archive; trying again", "error", err)
-			if !sleep(ctx, refusalRetry) {
+			if pace.Sleep(ctx, refusalRetry) != nil {
 				return
 			}
 		}

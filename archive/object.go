@@ -19,6 +19,7 @@ import (
 	"github.com/klauspost/compress/s2"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // An archive has these objects:
@@ -164,19 +165,10 @@ func retry(ctx context.Context, size int, request func(context.Context) error) e
 	for attempt, pause := 1, firstPause; ; attempt, pause = attempt+1, 2*pause {
 		err := request(ctx)
 		answered := err == nil || errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrObjectTooLarge) || isRefusal(err)
-		if answered || attempt == attempts || !sleep(ctx, pause) {
+		if answered || attempt == attempts || pace.Sleep(ctx, pause) != nil {
 			return err
 		}
 	}
-}
-
-// sleep reports false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }
 
 func (c *client) create(ctx context.Context, name string, object []byte) error {

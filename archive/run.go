@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
@@ -110,7 +111,7 @@ func (a *archiver) run(ctx context.Context) error {
 	for backoff := minBackoff; ctx.Err() == nil; {
 		if working, _ := a.candidate.Heard(); working && a.checked {
 			a.failure = nil
-			sleep(ctx, minBackoff)
+			_ = pace.Sleep(ctx, minBackoff)
 			continue
 		}
 		err := a.identify(ctx)
@@ -134,7 +135,7 @@ func (a *archiver) run(ctx context.Context) error {
 			a.fail(err)
 		}
 		a.candidate.Resign(ctx, failureText(a.failure), causeOf(a.failure))
-		sleep(ctx, backoff)
+		_ = pace.Sleep(ctx, backoff)
 		backoff = min(2*backoff, maxBackoff)
 	}
 	return nil

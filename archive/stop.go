@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/node/cluster/archiving"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 const (
@@ -25,7 +26,7 @@ func (w *writer) withFirstRoundGrace(ctx context.Context) (context.Context, cont
 		defer cancel()
 		select {
 		case <-ctx.Done():
-			sleep(storing, firstRoundGrace)
+			_ = pace.Sleep(storing, firstRoundGrace)
 		case <-storing.Done():
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // importPoll is the pause between the looks for a structure that another process imports.
@@ -56,10 +57,8 @@ func (r *replica) start(ctx context.Context, cc copycat.CopyCat) (*copycat.Keepe
 	}
 	keeper, err := r.keepOpen(ctx, cc)
 	for awaitsImport := isEmpty && r.options.imports; awaitsImport && isAbsent(err); {
-		select {
-		case <-time.After(importPoll):
+		if pace.Sleep(ctx, importPoll) == nil {
 			keeper, err = r.keepOpen(ctx, cc)
-		case <-ctx.Done():
 		}
 		if err != nil && ctx.Err() != nil {
 			return nil, fmt.Errorf("the file is empty, and no other process has imported a database: %w", ctx.Err())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 const (
@@ -53,12 +54,10 @@ func setDrain(ctx context.Context, t *task, undo bool, text string) (err error) 
 	t.timeout = max(t.timeout, drainCallTimeout)
 	nodes, err := request(ctx, t, nodestatus.Drain, req)
 	for err == nil && slices.ContainsFunc(nodes, busy) && time.Now().Before(deadline) {
-		select {
-		case <-time.After(drainPoll):
-			nodes, err = request(ctx, t, nodestatus.Drain, req)
-		case <-ctx.Done():
+		if pace.Sleep(ctx, drainPoll) != nil {
 			return fmt.Errorf("interrupted; the drain continues until copycat undrain: %w", ctx.Err())
 		}
+		nodes, err = request(ctx, t, nodestatus.Drain, req)
 	}
 	if err != nil {
 		return err

@@ -20,6 +20,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/lock"
 )
@@ -142,10 +143,8 @@ func (t *task) holdLock(ctx context.Context, r lockRequest, work lockedWork) err
 		if r.wait >= 0 && time.Since(began) >= r.wait {
 			return exitError{fmt.Errorf("%w: %w", lock.ErrLocked, err), exitLocked}
 		}
-		select {
-		case <-time.After(restartPoll):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := pace.Sleep(ctx, restartPoll); err != nil {
+			return err
 		}
 	}
 	if r.wait > 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // resolveTimeout bounds the lookup of a name, which takes a node a few seconds at most.
@@ -36,12 +37,7 @@ func awaitName(ctx context.Context, dir, text string, patience time.Duration) (n
 	defer cancel()
 	// The first lookup may outlast patience: a node answers for the names that it knows after giving up on the catalog.
 	found, err := resolve(ctx, nodestatus.ResolveStructure, dir, text)
-	for found.Unconfirmed {
-		select {
-		case <-time.After(restartPoll):
-		case <-waiting.Done():
-			return found, err
-		}
+	for found.Unconfirmed && pace.Sleep(waiting, restartPoll) == nil {
 		next, nextErr := resolve(waiting, nodestatus.ResolveStructure, dir, text)
 		if nextErr == nil || waiting.Err() == nil { // otherwise the last refusal says more
 			found, err = next, nextErr

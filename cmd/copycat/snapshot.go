@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/control/mirror"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // announcePoll is the pause while the group has not yet announced a snapshot that the command has stored.
@@ -90,9 +91,7 @@ func (s *snapshotter) produce(ctx context.Context, first nodestatus.SnapshotRepo
 		if err != nil || len(unopened(report)) == 0 || time.Now().After(giveUp) {
 			return report, err
 		}
-		select {
-		case <-time.After(announcePoll):
-		case <-ctx.Done():
+		if pace.Sleep(ctx, announcePoll) != nil {
 			return report, ctx.Err()
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/display"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // absentNodeWait is how long a job waits for a node that gives no sign of a start. It covers a service manager
@@ -19,7 +20,7 @@ const absentNodeWait = 10 * time.Second
 // unattended after a boot. ErrNotRunning means that the node has not served the request, so a repetition is safe.
 func (t *task) onceStarted(ctx context.Context, limit time.Duration, try func() error) error {
 	began := time.Now()
-	for first := true; ; first = false {
+	for attempt := range pace.Every(ctx, restartPoll) {
 		err := try()
 		isMistyped := errors.Is(err, fs.ErrNotExist)
 		if !errors.Is(err, nodestatus.ErrNotRunning) || isMistyped {
@@ -32,13 +33,9 @@ func (t *task) onceStarted(ctx context.Context, limit time.Duration, try func() 
 		if time.Since(began) >= patience {
 			return err
 		}
-		if first {
+		if attempt == 0 {
 			_, _ = fmt.Fprintln(t.flags.Output(), "waiting for a node to start on", display.Printable(t.dir))
 		}
-		select {
-		case <-time.After(restartPoll):
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
 	}
+	return context.Cause(ctx)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/cmd/copycat/internal/statustext"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 const (
@@ -68,10 +69,7 @@ func wait(ctx context.Context, t *task) error {
 		}
 		if err != nil { // it does not run yet, or ends
 			within = firstPatience / 2
-			select {
-			case <-time.After(waitPause):
-			case <-ctx.Done():
-			}
+			_ = pace.Sleep(ctx, waitPause) // the next round checks ctx
 		}
 	}
 }

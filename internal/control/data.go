@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -49,7 +50,7 @@ func dataRoutes(n *Node) []nodestatus.Route {
 func (d *data) awaitLocation(ctx context.Context, s id.Structure) (nodestatus.Location, error) {
 	for {
 		at, err := d.locate(ctx, s)
-		if !errors.Is(err, catalog.ErrCatalogUnavailable) || pause(ctx) != nil {
+		if !errors.Is(err, catalog.ErrCatalogUnavailable) || pace.Sleep(ctx, pollInterval) != nil {
 			return at, err
 		}
 	}
@@ -100,7 +101,7 @@ func (d *data) tail(ctx context.Context, req nodestatus.TailRequest) (nodestatus
 	for began := time.Now(); ; {
 		t, err := d.readTail(ctx, req, maxBytes)
 		due := !req.Deadline.IsZero() && t.Time.After(req.Deadline)
-		if err != nil || !req.Wait || t.Index > req.After || due || time.Since(began) > nodestatus.TailWait || pause(ctx) != nil {
+		if err != nil || !req.Wait || t.Index > req.After || due || time.Since(began) > nodestatus.TailWait || pace.Sleep(ctx, pollInterval) != nil {
 			return nodestatus.TailAnswer(t), err
 		}
 	}
@@ -122,12 +123,7 @@ func (d *data) readTail(ctx context.Context, req nodestatus.TailRequest, maxByte
 
 // awaitGone returns why an incarnation has ended, or nil when ctx ends.
 func (d *data) awaitGone(ctx context.Context, group id.Group) error {
-	for {
-		select {
-		case <-time.After(shardset.LookupTimeout):
-		case <-ctx.Done():
-			return nil
-		}
+	for pace.Sleep(ctx, shardset.LookupTimeout) == nil {
 		switch now, err := d.locate(ctx, group.Structure); {
 		case errors.Is(err, api.ErrDeleted):
 			return err
@@ -135,15 +131,7 @@ func (d *data) awaitGone(ctx context.Context, group id.Group) error {
 			return errors.New("the structure was recovered, or deleted and created again")
 		}
 	}
-}
-
-func pause(ctx context.Context) error {
-	select {
-	case <-time.After(pollInterval):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return nil
 }
 
 // holders returns the nodes that may have a replica: this one if ownFirst is set, and then the leader's first.

@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/transport"
 )
 
@@ -83,7 +84,7 @@ func deliver(ctx context.Context, n *Node, to id.Node, service string, request [
 		if errors.Is(err, rpc.ErrNoService) && attempt >= startAttempts {
 			return nil, fault.Also(fmt.Errorf("%w: node %s runs a version without this command: upgrade it", fault.ErrNotDelivered, to), rpc.ErrNoService)
 		}
-		if !errors.Is(err, fault.ErrNotDelivered) || attempt == attempts || pause(ctx) != nil {
+		if !errors.Is(err, fault.ErrNotDelivered) || attempt == attempts || pace.Sleep(ctx, pollInterval) != nil {
 			return answer, err
 		}
 	}

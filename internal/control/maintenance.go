@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/text/suggest"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -75,7 +76,7 @@ func (m *maintenance) leadHere(ctx context.Context, s id.Structure) error {
 				last = cmp.Or(err, errors.New("the voter has not won the election"))
 			}
 		}
-		if err := pause(ctx); err != nil {
+		if err := pace.Sleep(ctx, pollInterval); err != nil {
 			return fmt.Errorf("%w: %w", last, err)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // profile answers copycat profile. It avoids net/http/pprof, whose import registers handlers on http.DefaultServeMux.
@@ -32,13 +33,10 @@ func profileCPU(ctx context.Context, duration time.Duration) ([]byte, error) {
 	if err := pprof.StartCPUProfile(&out); err != nil { // its only error
 		return nil, nodestatus.Refusal("a CPU profile is already running in the node's process: try again when it has ended")
 	}
-	select {
-	case <-time.After(duration):
-	case <-ctx.Done():
-	}
+	err := pace.Sleep(ctx, duration)
 	pprof.StopCPUProfile()
-	if ctx.Err() != nil {
-		return nil, fmt.Errorf("the CPU profile was interrupted: %w", context.Cause(ctx))
+	if err != nil {
+		return nil, fmt.Errorf("the CPU profile was interrupted: %w", err)
 	}
 	return out.Bytes(), nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -86,7 +87,7 @@ func (m *maintenance) votesHere(ctx context.Context, req votesRequest) ([]bool, 
 				ready[i] = works && g.Group == asked.Group && g.Commit >= asked.Commit && !slices.Contains(lost, g.LeaderNode)
 			}
 		}
-		if !slices.Contains(ready, false) || time.Since(began) >= votesTimeout/2 || pause(ctx) != nil {
+		if !slices.Contains(ready, false) || time.Since(began) >= votesTimeout/2 || pace.Sleep(ctx, pollInterval) != nil {
 			return ready, nil
 		}
 	}

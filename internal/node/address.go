@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/sys/errno"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/transport"
 )
 
@@ -76,9 +77,7 @@ func (n *Node) ownAddress() (string, error) {
 			return n.preferredAddress(found), nil
 		}
 		n.log.Warn("Hostname does not resolve", "error", err)
-		select {
-		case <-time.After(ownLookupPause):
-		case <-ctx.Done():
+		if pace.Sleep(ctx, ownLookupPause) != nil {
 			return "", err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 const (
@@ -52,10 +53,7 @@ func (n *Node) awaitDialBack(self datadir.Identity) error {
 		if err := n.recordUnreached(wasNeverReached); err != nil {
 			return err
 		}
-		select {
-		case <-time.After(dialBackPause):
-		case <-ctx.Done():
-		}
+		_ = pace.Sleep(ctx, dialBackPause) // the loop checks ctx
 	}
 	if n.unresolved != nil {
 		report += fmt.Sprintf(", and the name does not resolve on this machine either (%v)", n.unresolved)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/majority"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -71,12 +72,7 @@ func (p *quorumProbe) watch(node id.Node, s id.Structure) *atomic.Bool {
 	silent := &atomic.Bool{}
 	p.silent[node] = silent
 	p.asking.Go(func() {
-		for {
-			select {
-			case <-p.ctx.Done():
-				return
-			case <-time.After(quorumPoll):
-			}
+		for pace.Sleep(p.ctx, quorumPoll) == nil {
 			ctx, cancel := context.WithTimeout(p.ctx, voterTimeout)
 			_, err := p.host.Lives(ctx, node, s)
 			cancel()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/internal/observe/health"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // CheckRestartWith makes WaitHealthy also wait until check, which reads the program's configuration again, succeeds.
@@ -20,9 +21,7 @@ func (n *Node) awaitRestartable(ctx context.Context) []health.Condition {
 		if len(obstacles) == 0 {
 			return nil
 		}
-		select {
-		case <-time.After(monitorInterval):
-		case <-ctx.Done():
+		if pace.Sleep(ctx, monitorInterval) != nil {
 			return obstacles
 		}
 	}

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // A start that waits for other nodes logs a warning after startPatience, and again after each startReminder.
@@ -34,13 +36,8 @@ func (n *Node) Stage() string { return *n.stage.Load() }
 func (n *Node) warnWhileWaiting() (stop func()) {
 	ctx, stop := context.WithCancel(n.ctx)
 	n.running.Go(func() {
-		for pause := startPatience; ; pause = startReminder {
-			select {
-			case <-time.After(pause):
-				n.log.Warn("the node has not started yet", "because", n.Stage())
-			case <-ctx.Done():
-				return
-			}
+		for pause := startPatience; pace.Sleep(ctx, pause) == nil; pause = startReminder {
+			n.log.Warn("the node has not started yet", "because", n.Stage())
 		}
 	})
 	return stop

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/eventlogpb"
@@ -89,7 +90,7 @@ func (p *progress) run(running context.Context) {
 			p.store(context.WithoutCancel(running))
 		}
 		kept()
-		base.Pause(running, storePause)
+		_ = pace.Sleep(running, storePause)
 	}
 }
 
@@ -108,7 +109,7 @@ func (p *progress) store(ctx context.Context) {
 		case p.handle.Err() != nil, errors.Is(err, structures.ErrClosed), errors.Is(err, structures.ErrTooLarge):
 			p.fail(offset, err)
 		default:
-			base.Pause(ctx, storePause)
+			_ = pace.Sleep(ctx, storePause)
 		}
 	}
 }

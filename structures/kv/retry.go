@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
@@ -52,7 +53,7 @@ func (r *retrier) prepare(ctx context.Context, last *kvpb.Command, conflict bool
 		return r.reserve(ctx, last, took)
 	}
 	r.backoff = min(max(2*r.backoff, firstBackoff), maxBackoff)
-	if !base.Pause(ctx, rand.N(r.backoff)) {
+	if pace.Sleep(ctx, rand.N(r.backoff)) != nil {
 		return ctx.Err()
 	}
 	return nil

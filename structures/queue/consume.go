@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/lease"
@@ -85,7 +86,7 @@ func (q *Queue[T]) work(c *base.Consumer, watchdog *base.Watchdog, handle func(c
 			return err
 		default:
 			q.handle.Logger().Warn("cannot take an item", "error", err)
-			base.Pause(c.Intake, takePause)
+			_ = pace.Sleep(c.Intake, takePause)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
-	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // Compact erases the values that were deleted or overwritten, or that expired, before the call. It is
@@ -40,7 +40,7 @@ func trimShards(ctx context.Context, rt *router) error {
 			}
 			return err
 		}
-		if !base.Pause(ctx, tick) {
+		if pace.Sleep(ctx, tick) != nil {
 			return fmt.Errorf("keys are still moving to a new shard: %w", ctx.Err())
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/shard"
 	"github.com/copycat-replication/copycat/structures/internal/shardmap"
@@ -87,7 +88,7 @@ func (h *host) keep(ctx context.Context, index uint32, rt *router) {
 			}
 			h.failures[index].Store(&err)
 		}
-		base.Pause(ctx, backoff)
+		_ = pace.Sleep(ctx, backoff)
 	}
 }
 

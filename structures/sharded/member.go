@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/shardmap"
@@ -129,7 +130,7 @@ func (m *member) run(ctx context.Context, layouts func() [MaxShards]uint32) erro
 			return err
 		}
 		if err != nil {
-			base.Pause(ctx, tick)
+			_ = pace.Sleep(ctx, tick)
 			continue
 		}
 		report.Registered = true

@@ -7,7 +7,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
-	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // rebuilds has the incarnations that a server has met and that come from a recovery or promotion: the shard
@@ -99,7 +99,7 @@ func (m *member) auditRebuilds(ctx context.Context, rt *router) {
 		changed, _ := m.handle.Watch(func() {}) // an error ends ctx
 		if m.listed(m.state.Current()) {
 			if err := m.audit(ctx, rt); err != nil {
-				base.Pause(ctx, tick)
+				_ = pace.Sleep(ctx, tick)
 				continue
 			}
 		}

@@ -9,13 +9,14 @@ import (
 	"github.com/copycat-replication/copycat"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/shard"
 )
 
 // identifyStore hashes the cluster and the creation of the shard map. Every restore changes one of them.
 func (m *member) identifyStore(ctx context.Context, cc copycat.CopyCat) error {
-	for ; ctx.Err() == nil; base.Pause(ctx, 10*time.Millisecond) {
+	for ; ctx.Err() == nil; _ = pace.Sleep(ctx, 10*time.Millisecond) {
 		if err := m.handle.Err(); err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/structures"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/shard"
@@ -179,7 +180,7 @@ func (rt *router) follow(ctx context.Context, a *attempts, point uint64) (*pb.Re
 			return nil, a.failed(copycat.ErrNoQuorum)
 		case resp == nil:
 			req.LastResort = req.LastResort || a.diskFull
-			base.Pause(ctx, backoff)
+			_ = pace.Sleep(ctx, backoff)
 			backoff = min(2*backoff, tick)
 		case resp.Code == pb.Code_MOVED:
 			req.Shard = shardset.Successor(point, req.Shard)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	pb "github.com/copycat-replication/copycat/internal/structure/shardedpb"
-	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
 
@@ -94,7 +94,7 @@ func (ts *tails) follow(ctx context.Context, rt *router, index int, after uint64
 		}
 		ts.mu.Unlock()
 		if err != nil {
-			base.Pause(ctx, tick)
+			_ = pace.Sleep(ctx, tick)
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -119,11 +120,7 @@ var ErrLost = errors.New("cannot follow the structure any more")
 // run applies entries as they commit.
 func (s *Subscription) run(ctx context.Context) {
 	defer close(s.errs)
-	select {
-	case <-time.After(followDelay):
-	case <-ctx.Done():
-	}
-	err := ctx.Err()
+	err := pace.Sleep(ctx, followDelay)
 	for err == nil {
 		req := nodestatus.TailRequest{Location: s.at, After: s.Position().Index(), Wait: true}
 		if deadline := s.machine.NextDeadline(); !deadline.IsZero() && deadline.Year() < 9999 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/transport"
 )
 
@@ -97,7 +98,7 @@ func (s *Service) reach(ctx context.Context, node id.Node) error {
 			}
 		}
 		isConclusive := isAnswer(err) || errors.Is(err, transport.ErrRefused) || rpc.IsRejection(err)
-		if isConclusive || !sleep(ctx, probePause) {
+		if isConclusive || pace.Sleep(ctx, probePause) != nil {
 			return err
 		}
 	}

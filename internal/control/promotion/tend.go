@@ -8,6 +8,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // Tend does the periodic work: it collects evidence for neighbors that restart, and follows up a promotion in this site.
@@ -64,7 +65,7 @@ func (s *Service) Watch(ctx context.Context) {
 		}
 		if err := s.follow(ctx, nodes[i], a.History); err != nil {
 			s.Log.Info("another data center was promoted, and this node serves nothing until it has reached that catalog", "error", err)
-			sleep(ctx, probePause)
+			_ = pace.Sleep(ctx, probePause)
 		} else if !s.Timelines.Behind() {
 			return
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/sys/oneport"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // namedNetwork has one name, which takes lookup to resolve.
@@ -22,7 +23,7 @@ type namedNetwork struct {
 }
 
 func (n namedNetwork) LookupNetIP(ctx context.Context, _, host string) ([]netip.Addr, error) {
-	if host != "node.test" || !sleep(ctx, n.lookup) {
+	if host != "node.test" || pace.Sleep(ctx, n.lookup) != nil {
 		return nil, &net.DNSError{Name: host}
 	}
 	return []netip.Addr{netip.MustParseAddr("192.0.2.1")}, nil

@@ -9,6 +9,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/structure/shardset"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -30,9 +31,7 @@ func (n Node) locateAfterUndo(ctx context.Context, s id.Structure) (catalog.Reco
 		case birth == 0 || birth != deleted.Incarnation.Birth:
 			return record, err
 		}
-		select {
-		case <-time.After(undoPause):
-		case <-ctx.Done():
+		if pace.Sleep(ctx, undoPause) != nil {
 			return record, fmt.Errorf("structure %s: an undo is replacing it: %w", s, ctx.Err())
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/structure/channels"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -41,9 +42,7 @@ func awaitReceived(ctx context.Context, sub *raftgroup.Subscription) {
 		}
 		last = now
 		// The pause also precedes the return, so that the consumer can apply the last commit.
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if pace.Sleep(ctx, pause) != nil {
 			return
 		}
 		if hasState := goal.Current && now.Received >= goal.Sent; hasState || time.Since(readAt) >= patience {
@@ -64,9 +63,7 @@ func awaitConfirmed(ctx context.Context, sub *raftgroup.Subscription, local *cha
 		cancel()
 	})
 	for sub.ReadBarrier(ctx) != nil && sub.EndSignal().Load() == nil { // under RequireQuorum it fails at once
-		select {
-		case <-time.After(absentReader):
-		case <-ctx.Done():
+		if pace.Sleep(ctx, absentReader) != nil {
 			return
 		}
 	}
@@ -76,9 +73,7 @@ func awaitConfirmed(ctx context.Context, sub *raftgroup.Subscription, local *cha
 func awaitAbsence(ctx context.Context, local *channels.Copy) {
 	first, activeAt := local.Progress(), time.Now()
 	for last, patience := first, absentReader; time.Since(activeAt) < patience; {
-		select {
-		case <-time.After(lastPoll):
-		case <-ctx.Done():
+		if pace.Sleep(ctx, lastPoll) != nil {
 			return
 		}
 		now := local.Progress()

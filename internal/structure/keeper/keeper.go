@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/fault/quorum"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -118,7 +119,7 @@ func (k *Keeper[H]) openFirst(ctx context.Context) (*opened[H], error) {
 		}
 		o, err := k.attempt(false)
 		rebuilt := IsReplacement(err) && !errors.Is(err, api.ErrDeleted)
-		if !rebuilt || !k.sleep(pause) {
+		if !rebuilt || pace.Sleep(k.life, pause) != nil {
 			return o, err
 		}
 	}
@@ -189,7 +190,7 @@ func (k *Keeper[H]) reopen(old *opened[H], cause error) *opened[H] {
 	defer k.setFailure(nil)
 	defer k.watchReopening(old)()
 	k.discard(old)
-	for pause := firstPause; k.sleep(pause); pause = min(2*pause, lastPause) {
+	for pause := firstPause; pace.Sleep(k.life, pause) == nil; pause = min(2*pause, lastPause) {
 		next, err := k.attempt(true)
 		if err == nil {
 			return next
@@ -243,15 +244,6 @@ func (k *Keeper[H]) lastCause(o *opened[H]) error {
 		cause = fmt.Errorf("%w; last attempt: %w", cause, failure)
 	}
 	return k.cfg.Explain(cause)
-}
-
-// sleep reports whether the keeper still runs after d.
-func (k *Keeper[H]) sleep(d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-k.life.Done():
-	}
-	return k.life.Err() == nil
 }
 
 // releaseContext ends when the keeper stops. It has none of the caller's values, such as RequireQuorum.

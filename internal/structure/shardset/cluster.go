@@ -14,6 +14,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -109,10 +110,7 @@ func (c Cluster) retryExport(ctx context.Context, r catalog.Record, avoid []id.N
 		case lookupErr == nil && now.Incarnation.Birth == r.Incarnation.Birth:
 			r = now
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		_ = pace.Sleep(ctx, pause) // the loop checks ctx
 	}
 	return nil, errors.Join(context.Cause(ctx), last)
 }

@@ -3,7 +3,6 @@ package base
 import (
 	"context"
 	"sync/atomic"
-	"time"
 )
 
 // Await waits until ready closes, the replica stops or ctx ends. Unlike with Wait, a change costs nothing for
@@ -50,15 +49,5 @@ func (w Wakeup) Notify() {
 	select {
 	case w <- struct{}{}:
 	default:
-	}
-}
-
-// Pause waits for d. If ctx ends first, it returns false.
-func Pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/control/inquiry"
-	"github.com/copycat-replication/copycat/structures/internal/base"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/structures/internal/claimspb"
 	"github.com/copycat-replication/copycat/structures/internal/lease"
 )
@@ -35,8 +35,8 @@ func (l *List) HoldIn(ctx context.Context, session uint64, r Request, wait time.
 		case !granted && wait >= 0 && time.Since(began) >= wait:
 			return ErrLocked
 		}
-		if !base.Pause(ctx, holdPoll) {
-			return context.Cause(ctx)
+		if err := pace.Sleep(ctx, holdPoll); err != nil {
+			return err
 		}
 	}
 	return err

@@ -3,6 +3,8 @@ package archiving
 import (
 	"context"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 const (
@@ -17,7 +19,7 @@ const (
 // if the cluster has no archive, or if the archive does not get that far in time.
 func (s *Service) AwaitCurrent(ctx context.Context) (bool, error) {
 	began := time.Now()
-	for {
+	for range pace.Every(ctx, awaitPause) {
 		waited := time.Since(began)
 		st := s.Status()
 		switch {
@@ -26,10 +28,6 @@ func (s *Service) AwaitCurrent(ctx context.Context) (bool, error) {
 		case st.Covered != 0 && st.Lag+pollTransit <= waited:
 			return true, nil
 		}
-		select {
-		case <-time.After(awaitPause):
-		case <-ctx.Done():
-			return false, ctx.Err()
-		}
 	}
+	return false, ctx.Err()
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // roundPause separates two rounds of a removal.
@@ -32,9 +33,7 @@ func Await(ctx context.Context, round func() (nodestatus.Removal, error)) error 
 		if left.SiteWaits && left.Leaderless > 0 { // only the operator can end that
 			return fmt.Errorf("the removal is recorded, but not complete: %w: %w", fault.ErrNoQuorum, unfinished(left))
 		}
-		select {
-		case <-time.After(roundPause):
-		case <-ctx.Done():
+		if pace.Sleep(ctx, roundPause) != nil {
 			return fmt.Errorf("the removal is recorded, but not complete: %w: %w", unfinished(left), context.Cause(ctx))
 		}
 		if next, err := round(); err == nil {

@@ -23,6 +23,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/placement"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -194,7 +195,7 @@ func (s *Service) survey(ctx context.Context, nodes []gossip.Node) []message {
 
 // poll surveys until no answer is pending, and then returns true. If ctx ends first, it returns a pending answer.
 func (s *Service) poll(ctx context.Context, nodes func() []gossip.Node, pending func(message) bool) (last message, done bool) {
-	for {
+	for range pace.Every(ctx, pollInterval) {
 		answers := s.survey(ctx, nodes())
 		i := slices.IndexFunc(answers, pending)
 		switch {
@@ -204,12 +205,8 @@ func (s *Service) poll(ctx context.Context, nodes func() []gossip.Node, pending 
 			return message{}, true
 		}
 		last = answers[i]
-		select {
-		case <-time.After(pollInterval):
-		case <-ctx.Done():
-			return last, false
-		}
 	}
+	return last, false
 }
 
 // AwaitSpread waits until no live node reports an avoidable Risk: a node that has just returned has no

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // AwaitRunningCopies waits until each of the structures that has a member on a stopped node of this site also has a
@@ -31,9 +31,7 @@ func (g Gate) AwaitRunningCopies(ctx context.Context, structures []id.Structure,
 			isUnreported := func(s id.Structure) bool { return !first.isHeldFar[s] || !now.isHeldFar[s] }
 			return !slices.ContainsFunc(structures, isUnreported), context.Cause(ctx)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if pace.Sleep(ctx, pause) != nil {
 			return false, fmt.Errorf("this data center's copy of structure %s was in a data directory that has been replaced. "+
 				"It is copied again after ReplaceAfter, or after copycat remove-node: %w", structures[i], context.Cause(ctx))
 		}

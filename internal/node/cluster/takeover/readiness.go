@@ -16,6 +16,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/placement"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -61,16 +62,12 @@ func (r Readiness) Await(ctx context.Context) (waited bool, _ error) {
 
 // poll repeats a Check that has just failed. It returns false if ctx ends first.
 func (r Readiness) poll(ctx context.Context) bool {
-	for pause := checkPause; ; pause = min(2*pause, maxCheckPause) {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return false
-		}
+	for pause := checkPause; pace.Sleep(ctx, pause) == nil; pause = min(2*pause, maxCheckPause) {
 		if r.Check(ctx) {
 			return true
 		}
 	}
+	return false
 }
 
 // Check reports whether no structure waits for this node. Once that is so, and the catalog has a quorum, it clears

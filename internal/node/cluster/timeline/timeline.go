@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 const (
@@ -122,10 +123,8 @@ func (t *Tracker) Behind() bool { return t.heard.Load() > t.current.Load() }
 // Await returns when the node is not behind.
 func (t *Tracker) Await(ctx context.Context) error {
 	for t.Behind() {
-		select {
-		case <-time.After(behindPause):
-		case <-ctx.Done():
-			return errors.Join(ErrBehind, context.Cause(ctx))
+		if err := pace.Sleep(ctx, behindPause); err != nil {
+			return errors.Join(ErrBehind, err)
 		}
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -38,7 +39,7 @@ func (s *Service) Finalize(ctx context.Context) error {
 			return err
 		case refusal == nil:
 			return s.awaitSpread(ctx, r)
-		case !pause(patience):
+		case pace.Sleep(patience, pollInterval) != nil:
 			return refusal
 		}
 	}
@@ -93,20 +94,11 @@ func (s *Service) awaitSpread(ctx context.Context, r datadir.Upgrade) error {
 		switch {
 		case lagging == nil && voterHasIt:
 			return nil
-		case pause(ctx):
+		case pace.Sleep(ctx, pollInterval) == nil:
 		case lagging != nil:
 			return fmt.Errorf("it is recorded on this node and spreads, but node %s has not confirmed it: %w", lagging.ID, ctx.Err())
 		default:
 			return fmt.Errorf("it is recorded on this node, but no upgraded voting node has confirmed it: %w", ctx.Err())
 		}
 	}
-}
-
-// pause reports false if ctx has ended.
-func pause(ctx context.Context) bool {
-	select {
-	case <-time.After(pollInterval):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/config/nodeconfig"
 	"github.com/copycat-replication/copycat/internal/node/config/setting"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/security"
 )
 
@@ -70,11 +71,7 @@ func (r *Reloader) Reload(ctx context.Context, n Node) (reloaded bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now := read(r.files); now != r.last {
-		select {
-		case <-time.After(settle):
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil || read(r.files) != now {
+		if pace.Sleep(ctx, settle) != nil || read(r.files) != now {
 			return false
 		}
 		r.last = now
