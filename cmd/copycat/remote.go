@@ -89,7 +89,7 @@ func explainRefusal(err error) error {
 		return fmt.Errorf("%w: %w; -cluster-key-file must be the same as the node's; omit it for a node on loopback if it has no key", errCredentials, err)
 	case rpc.IsOtherProtocol(err):
 	case errors.Is(err, transport.ErrKeyAlone):
-		return fmt.Errorf("%w: %w; give -tls-dir if the node has certificates; if it has no key or runs release 0.13, run the command on the node", errCredentials, err)
+		return fmt.Errorf("%w: %w; give -tls-dir if the node has certificates; if it has no key, run the command on the node", errCredentials, err)
 	case errors.Is(err, transport.ErrNotMutual):
 		return fmt.Errorf("%w: %w; the node has certificates, so it must verify the one in -tls-dir", errCredentials, err)
 	case untrusted, alert != nil && alert.Op == "remote error":

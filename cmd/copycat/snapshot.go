@@ -56,12 +56,8 @@ func (s *snapshotter) run(ctx context.Context) (nodestatus.SnapshotReport, error
 	if err == nil && len(unopened(report)) > 0 && slices.Contains(readyMadeKinds, s.t.structure.Kind) {
 		report, err = s.produce(ctx, report)
 	}
-	switch {
-	case err != nil:
-	case report.Error != "":
+	if err == nil && report.Error != "" {
 		err = errors.New(report.Error)
-	case s.dropOlder && !report.DroppedOlder:
-		err = fmt.Errorf("the node on %s runs an older release, which cannot have them dropped; use an upgraded node", s.t.dir)
 	}
 	return report, err
 }

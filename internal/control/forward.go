@@ -80,7 +80,7 @@ func deliver(ctx context.Context, n *Node, to id.Node, service string, request [
 			return nil, fmt.Errorf("%w: node %s is down or unknown", fault.ErrNotDelivered, to)
 		}
 		answer, err := rpc.Call(ctx, n.Transport.Secured(), to.String(), service, request, n.Explain)
-		// A node registers its services just after it has started, and release 0.13 lacks the newest ones.
+		// A node registers its services just after it has started, and the last release lacks the newest ones.
 		if errors.Is(err, rpc.ErrNoService) && attempt >= startAttempts {
 			return nil, fault.Also(fmt.Errorf("%w: node %s runs a version without this command: upgrade it", fault.ErrNotDelivered, to), rpc.ErrNoService)
 		}

@@ -30,7 +30,7 @@ func (s *store) answer(ctx context.Context, req inquiry.Request, yield func(inqu
 		return "", answerList(ctx, m, req, yield)
 	case inquiry.Watch:
 		return answerWatch(ctx, m, req, yield)
-	case inquiry.Put, inquiry.PutLarge, inquiry.PutIf, inquiry.Delete, inquiry.DeleteIf:
+	case inquiry.Put, inquiry.PutIf, inquiry.Delete, inquiry.DeleteIf:
 		return "", editorOf(ctx, m, req).Answer(req, yield)
 	case inquiry.Trim:
 		return "", m.trim(ctx, math.MaxUint64)

@@ -93,8 +93,6 @@ func (r *replica) answer(ctx context.Context, req *pb.Request) (resp *pb.Respons
 				}
 			}
 		}
-	case pb.Request_AWAIT:
-		err = cmp.Or(r.wait(ctx, newEvents), r.handle.View(head))
 	case pb.Request_HEAD:
 		upgraded := req.Upgrade && r.upgrade(ctx)
 		err = r.handle.Read(ctx, nil, func() { r.state.NoteWatcher(); head(); resp.Upgraded = upgraded })

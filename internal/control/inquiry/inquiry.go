@@ -52,7 +52,6 @@ const (
 const (
 	GetAt    Op = "get at"    // with the revision in Number
 	ListAt   Op = "list at"   // likewise
-	PutLarge Op = "put large" // of a value over 1 MiB; commands of release 0.13 send it, and Put
 	PutIf    Op = "put if"    // with an Edit, and a value of any size
 	DeleteIf Op = "delete if" // with an Edit
 	Trim     Op = "trim"      // drops the history
@@ -83,7 +82,7 @@ type Request struct {
 
 // Writes reports whether the request changes the structure.
 func (r Request) Writes() bool {
-	return slices.Contains([]Op{Put, PutLarge, PutIf, Delete, DeleteIf, DeletePrefix, Trim, TrimAt, Break, Enqueue, Requeue, Discard, MoveConsumer, DeleteConsumer}, r.Op)
+	return slices.Contains([]Op{Put, PutIf, Delete, DeleteIf, DeletePrefix, Trim, TrimAt, Break, Enqueue, Requeue, Discard, MoveConsumer, DeleteConsumer}, r.Op)
 }
 
 func (r Request) waits() bool { return r.Follow && r.Cursor != "" }

@@ -12,7 +12,7 @@ package promotion
 //     and returning nodes would set aside the structures that a recovered catalog is meant to register again.
 //   - A creation in flight continues as an empty structure. The catalog cannot drop a record without marking the name
 //     as deleted, and Open would then fail.
-//   - A restarting node is still told which replicas its peers have rebuilt. Release 0.13 asks for that, and a
+//   - A restarting node is still told which replicas its peers have rebuilt. Release 0.14 asks for that, and a
 //     directory that has missed a promotion from before timelines needs it.
 
 // How a node follows a promotion that it has missed:

@@ -174,7 +174,7 @@ type incarnations struct {
 	Listing    *listing   `json:",omitempty"`
 	Held       []id.Group // its replicas that a recovery, or a promotion without a timeline, may have rebuilt
 	Quorum     bool       // it has started, and its catalog has a quorum
-	Informed   *bool      `json:",omitempty"` // see Service.hasEvidence; nil from release 0.13
+	Informed   bool       // see Service.hasEvidence; release 0.14 takes an answer without this field for evidence
 	TakingOver bool       // more groups are about to be rebuilt
 
 	err error
@@ -216,7 +216,7 @@ func (s *Service) ServeIncarnations(ctx context.Context, from id.Node, request [
 		}
 	}
 	if q.Starting {
-		a.Held, a.Quorum, a.Informed = s.rebuiltHere(), s.hasQuorum(ctx), new(s.hasEvidence())
+		a.Held, a.Quorum, a.Informed = s.rebuiltHere(), s.hasQuorum(ctx), s.hasEvidence()
 	}
 	return json.Marshal(a)
 }

@@ -16,19 +16,9 @@ type witness struct {
 
 // informs reports whether the answer ends the wait. That a neighbor does not wait is no evidence: it may be empty, or
 // have been down since before the other site got its copies.
-//
-// Release 0.13 does not say whether it has evidence. It is believed, so that a site can be upgraded while the other one is
-// down. isStrict rules that out, for a node whose operator has configured the wait.
-func (w witness) informs(isStrict bool) bool {
-	switch {
-	case w.err != nil:
-		return false
-	case w.isFar, w.Quorum:
-		return true
-	case w.Informed == nil:
-		return !isStrict
-	}
-	return *w.Informed
+func (w witness) informs() bool {
+	hasEvidence := w.isFar || w.Quorum || w.Informed
+	return w.err == nil && hasEvidence
 }
 
 // finding is what one round of questions has shown.
@@ -40,10 +30,10 @@ const (
 	stopped            // the machines of the other site run, and none of its nodes does; they may have been promoted before
 )
 
-func conclude(witnesses []witness, isStrict bool) finding {
+func conclude(witnesses []witness) finding {
 	result := stopped
 	for _, w := range witnesses {
-		if w.informs(isStrict) {
+		if w.informs() {
 			return informed
 		}
 		if w.isFar && !errors.Is(w.err, transport.ErrRefused) {

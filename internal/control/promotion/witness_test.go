@@ -2,6 +2,8 @@ package promotion
 
 import (
 	"context"
+	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/copycat-replication/copycat/gossip"
@@ -15,32 +17,36 @@ func TestWhatEndsTheWait(t *testing.T) {
 	var (
 		silentFar  = witness{incarnations{err: context.DeadlineExceeded}, true}
 		refusedFar = witness{incarnations{err: transport.ErrRefused}, true}
-		waitingFar = witness{incarnations{Informed: new(false)}, true}
+		waitingFar = witness{incarnations{Informed: false}, true}
 
 		silent     = witness{incarnations: incarnations{err: context.DeadlineExceeded}}
-		unsure     = witness{incarnations: incarnations{Informed: new(false)}}
-		sure       = witness{incarnations: incarnations{Informed: new(true)}}
-		old        = witness{}
-		oldWithAll = witness{incarnations: incarnations{Quorum: true}}
+		unsure     = witness{incarnations: incarnations{Informed: false}}
+		sure       = witness{incarnations: incarnations{Informed: true}}
+		withQuorum = witness{incarnations: incarnations{Quorum: true}}
 	)
 	for name, c := range map[string]struct {
 		witnesses []witness
-		isStrict  bool
 		want      finding
 	}{
-		"nobody answers":                      {[]witness{silent, silentFar}, false, uninformed},
-		"the other site answers":              {[]witness{unsure, silentFar, waitingFar}, true, informed},
-		"a neighbor without evidence":         {[]witness{unsure, silentFar}, false, uninformed},
-		"a neighbor with evidence":            {[]witness{silentFar, sure}, true, informed},
-		"the other site refuses connections":  {[]witness{silent, unsure, refusedFar}, false, stopped},
-		"a part of it refuses connections":    {[]witness{silentFar, refusedFar}, false, uninformed},
-		"a neighbor of 0.13":                  {[]witness{old, silentFar}, false, informed},
-		"the same, with a configured wait":    {[]witness{old, silentFar}, true, uninformed},
-		"one of 0.13 whose catalog can write": {[]witness{oldWithAll, silentFar}, true, informed},
+		"nobody answers":                     {[]witness{silent, silentFar}, uninformed},
+		"the other site answers":             {[]witness{unsure, silentFar, waitingFar}, informed},
+		"a neighbor without evidence":        {[]witness{unsure, silentFar}, uninformed},
+		"a neighbor with evidence":           {[]witness{silentFar, sure}, informed},
+		"the other site refuses connections": {[]witness{silent, unsure, refusedFar}, stopped},
+		"a part of it refuses connections":   {[]witness{silentFar, refusedFar}, uninformed},
+		"a neighbor whose catalog can write": {[]witness{withQuorum, silentFar}, informed},
 	} {
-		if got := conclude(c.witnesses, c.isStrict); got != c.want {
+		if got := conclude(c.witnesses); got != c.want {
 			t.Errorf("%s: finding %d, want %d", name, got, c.want)
 		}
+	}
+}
+
+// Release 0.14 would end its wait on an answer that lacks the field.
+func TestAnswerWithoutEvidenceSaysSo(t *testing.T) {
+	t.Parallel()
+	if data, err := json.Marshal(incarnations{}); err != nil || !strings.Contains(string(data), `"Informed":false`) {
+		t.Errorf("the answer is %s: %v", data, err)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/internal/fault"
-	"github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/security"
 )
@@ -17,12 +16,11 @@ func (f *Facts) reloadConditions() []Condition {
 		"complete or correct the file before the node restarts; until then it uses the previous keys or certificates")
 }
 
-// plainConditions reports the live nodes' postures while any of them accepts plain traffic. Otherwise it reports
-// the nodes whose release makes them use clear text.
+// plainConditions reports the live nodes' postures while any of them accepts plain traffic.
 func (f *Facts) plainConditions() []Condition {
 	live := where(f.Nodes, func(o gossip.Node) bool { return o.Alive })
 	if !slices.ContainsFunc(live, func(o gossip.Node) bool { return o.Security.AcceptsPlain() }) {
-		return clearTextConditions(live)
+		return nil
 	}
 	var groups []string
 	for rest := live; len(rest) > 0; {
@@ -34,20 +32,6 @@ func (f *Facts) plainConditions() []Condition {
 	return []Condition{{
 		Kind: condition.PlainTraffic, Severity: condition.Warning, Remedy: f.nextSecurityStep(live),
 		Cause: fmt.Errorf("%w: the cluster accepts plain traffic: %s", fault.ErrConfig, strings.Join(groups, "; ")),
-	}}
-}
-
-func clearTextConditions(live []gossip.Node) []Condition {
-	older := where(live, func(o gossip.Node) bool {
-		hasOnlyAKey := o.Security == security.Posture{Key: security.Required}
-		return hasOnlyAKey && !upgrade.EncryptsWithKey(o)
-	})
-	if len(older) == 0 {
-		return nil
-	}
-	return []Condition{{
-		Kind: condition.PlainTraffic, Severity: condition.Warning, Remedy: "upgrade " + listNodes(older),
-		Cause: fmt.Errorf("%w: release 0.13 does not encrypt with a key alone, so replication to and from %s is in clear text", fault.ErrConfig, listNodes(older)),
 	}}
 }
 

@@ -27,8 +27,6 @@ type usageRequest struct {
 
 // usage is what one node knows of the nodes in a usageRequest.
 type usage struct {
-	// Checked is always set. Release 0.13 does not trust an answer without it.
-	Checked bool `json:"checked"`
 	// Free are those that are down, and in none of its groups.
 	Free []id.Node `json:"free,omitempty"`
 	// CatalogVoters is set only by the catalog's leader.
@@ -112,7 +110,7 @@ func (s *Service) usageOf(nodes []id.Node) usage {
 		o, _ := s.Gossip.Node(node)
 		return o.Alive
 	}
-	u := usage{Checked: true, Free: s.NonMembers(slices.DeleteFunc(slices.Clone(nodes), isAlive))}
+	u := usage{Free: s.NonMembers(slices.DeleteFunc(slices.Clone(nodes), isAlive))}
 	if g, held := s.Host.Group(catalog.ID); held && g.Status().IsLeader {
 		u.CatalogVoters = slices.Collect(maps.Values(g.Status().Voters))
 	}

@@ -16,7 +16,6 @@ import (
 
 const (
 	// Ungated is the lowest final level: that of a node that has yet to join, and of the oldest stored directories.
-	// Release 0.13 adopts what this node publishes, and holds back its raises above that.
 	Ungated = 2
 	// LastGated is the highest level that has an automatic raise. Only a program's own use raises a structure above it,
 	// so an upgrade from a release of this level has nothing to finalize. Raise it with the next automatic feature.
@@ -72,24 +71,12 @@ type statement struct {
 
 const statementBytes = 11
 
-// These are the bits of the byte behind the statement, which says what a build can do apart from its feature level.
-const (
-	dialsNames      = 1 // without it, release 0.13 reports that this node cannot gossip with named nodes
-	encryptsWithKey = 2
-
-	abilities = dialsNames | encryptsWithKey // of this build
-)
-
-// EncryptsWithKey reports whether a node's build encrypts its connections if it has a key and no certificates.
-func EncryptsWithKey(o gossip.Node) bool { return isAble(o, encryptsWithKey) }
-
-func isAble(o gossip.Node, ability byte) bool {
-	return len(o.Upgrade) > statementBytes && o.Upgrade[statementBytes]&ability != 0
-}
+// encryptsWithKey is the byte behind the statement. Without it, release 0.14 reports that this node sends clear text.
+const encryptsWithKey = 2
 
 func publish(r datadir.Upgrade, st stage) string {
 	b := binary.BigEndian.AppendUint32([]byte{byte(r.Final), r.Cause, byte(st)}, r.Hold)
-	return string(append(binary.BigEndian.AppendUint32(b, r.Since), abilities))
+	return string(append(binary.BigEndian.AppendUint32(b, r.Since), encryptsWithKey))
 }
 
 // statementOf returns what a node has published.
