@@ -26,8 +26,8 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// engine has the folders whose API may change freely. The last four are where release 0.13 has parts of it.
-var engine = []string{"raftgroup", "gossip", "snapshot", "wal", "catalog", "transport", "placement", "pb"}
+// engine has the folders whose API may change freely.
+var engine = []string{"raftgroup", "gossip", "snapshot", "wal"}
 
 const upgradeHeading = "### Check before you upgrade"
 

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"io"
@@ -42,12 +43,8 @@ func WithEnvironment(ctx context.Context, env Environment) context.Context {
 
 func environmentOf(ctx context.Context) Environment {
 	env, _ := ctx.Value(environmentKey{}).(Environment)
-	if env.FS == nil {
-		env.FS = vfs.OS{}
-	}
-	if env.Entropy == nil {
-		env.Entropy = rand.Reader
-	}
+	env.FS = cmp.Or[vfs.FS](env.FS, vfs.OS{})
+	env.Entropy = cmp.Or(env.Entropy, rand.Reader)
 	if env.Lookup == nil {
 		env.Lookup = net.DefaultResolver.LookupHost
 	}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -190,10 +191,7 @@ func (c *Copy) confirm() bool {
 		c.inOrder = c.confirmed
 	}
 	if c.confirmed == c.awaited {
-		select {
-		case c.reached <- struct{}{}:
-		default:
-		}
+		wakeup.Send(c.reached)
 	}
 	return true
 }

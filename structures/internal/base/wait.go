@@ -3,6 +3,8 @@ package base
 import (
 	"context"
 	"sync/atomic"
+
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 // Await waits until ready closes, the replica stops or ctx ends. Unlike with Wait, a change costs nothing for
@@ -45,9 +47,4 @@ type Wakeup chan struct{}
 func NewWakeup() Wakeup { return make(Wakeup, 1) }
 
 // Notify never blocks.
-func (w Wakeup) Notify() {
-	select {
-	case w <- struct{}{}:
-	default:
-	}
-}
+func (w Wakeup) Notify() { wakeup.Send(w) }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 // A Compact must drop log that an archive still pins. A working archiver is asked for early rounds, so that it loses
@@ -81,10 +82,7 @@ func (s *Service) serveHurry(name string) (refusal []byte) {
 	defer s.mu.Unlock()
 	for c := range s.candidates {
 		if c.name == name && c.standingLocked().Rank == established {
-			select {
-			case c.hurried <- struct{}{}:
-			default:
-			}
+			wakeup.Send(c.hurried)
 			return nil
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -95,10 +96,7 @@ func (r *Registry) Add(label catalog.Label) error {
 		r.stores[l.Structure] = l.Parent
 	}
 	r.mu.Unlock()
-	select {
-	case r.added <- struct{}{}:
-	default:
-	}
+	wakeup.Send(r.added)
 	return nil
 }
 

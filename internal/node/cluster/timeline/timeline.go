@@ -20,6 +20,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
 	"github.com/copycat-replication/copycat/internal/sys/pace"
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 const (
@@ -161,10 +162,7 @@ func (t *Tracker) Suspect(node id.Node) {
 	defer t.mu.Unlock()
 	if len(t.suspects) < maxSuspects && !slices.Contains(t.suspects, node) {
 		t.suspects = append(t.suspects, node)
-		select {
-		case t.news <- struct{}{}:
-		default:
-		}
+		wakeup.Send(t.news)
 	}
 }
 

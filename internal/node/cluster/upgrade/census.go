@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -29,9 +30,7 @@ func takeCensus(level uint32, peers []gossip.Node, voters map[id.Node]bool) cens
 			c.older = append(c.older, o.ID)
 		}
 	}
-	for voter := range voters {
-		c.unknown = append(c.unknown, voter)
-	}
+	c.unknown = slices.AppendSeq(c.unknown, maps.Keys(voters))
 	slices.SortFunc(c.unknown, id.Node.Compare)
 	return c
 }
