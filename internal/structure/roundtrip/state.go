@@ -130,6 +130,6 @@ func (c *StateCodec[S]) unmarshal(data []byte, state *S) error {
 	return nil
 }
 
-const newMapRemedy = "if the map is new, or CopyCat 0.10 has applied changes to it, make it empty in Initial, and set its entries with a change; " +
-	"after 0.9 or earlier, leave it out of Initial; " +
-	"after 0.11 to 0.13, leave it out of Initial, and give it the same entries in Apply when it is nil: see changelog/upgrading.md"
+const newMapRemedy = "if the map is new, make it empty in Initial, and set its entries with a change; " +
+	"if it was added under an earlier release of CopyCat, you may have to leave it out of Initial instead: " +
+	"see changelog/upgrading.md#a-map-that-was-added-to-a-typedmachine"
