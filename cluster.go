@@ -90,12 +90,12 @@ func removeNode(ctx context.Context, cc CopyCat, nameOrID string, meant removal.
 	return nil
 }
 
-// NearestDataCenters lists the data centers that have a voting node: this node's own first, and then the others by
-// their round trip from this node. A data center that does not answer within three seconds comes last. So a list
-// that was made during an outage stays wrong after it.
+// NearestDataCenters lists the data centers that have a voting node. This node's own data center comes first, and the
+// others follow in the order of their round-trip time from this node. A data center that does not answer within three
+// seconds comes last, so a list that was made during an outage is still wrong after the outage.
 //
-// Each call measures anew, which takes a few round trips to the farthest data center. It needs no quorum, and works
-// with nodes of every release. The errors are that of ctx, ErrClosed, and errors.ErrUnsupported if cc is a wrapper or a mock.
+// Each call measures again, which takes a few round trips to the farthest data center. It needs no quorum. The errors
+// are that of ctx, ErrClosed, and errors.ErrUnsupported if cc is a wrapper or a mock.
 func NearestDataCenters(ctx context.Context, cc CopyCat) ([]string, error) {
 	n, err := node.Of(cc)
 	if err != nil {

@@ -75,60 +75,62 @@ type SnapshotConsumer func() ([]byte, error)
 
 // CopyCat is one node of a cluster. All methods are safe for concurrent use.
 type CopyCat interface {
-	// NewDataStructureID makes an ID that nobody else makes. Nothing is
-	// created by it; the first subscription, or AllocateNewDataStructure, does.
+	// NewDataStructureID returns a new, unique ID. It creates no data structure: the first subscription to the ID does
+	// that. AllocateNewDataStructure makes an ID and creates its structure in one call.
 	NewDataStructureID() (*ID, error)
 
-	// AllocateNewDataStructure creates a data structure with options, and
-	// returns its ID. It waits up to Config.JoinTimeout for the catalog
-	// (ErrCatalogUnavailable), and for nodes that the options allow (ErrNoNodes).
-	// If an ID comes with an error, the structure may exist all the same, or may
-	// yet: after one of these two, try again with CreateDataStructure, that ID and a new
-	// context each time, until it returns nil or ErrExists. Other errors, which
-	// would only come again: ErrInvalidOptions, ErrLeaving, ErrClosed.
+	// AllocateNewDataStructure creates a data structure with the given options, and returns its new ID.
+	//
+	// It waits up to Config.JoinTimeout for the catalog, and for nodes that the options allow. It then fails with
+	// ErrCatalogUnavailable or ErrNoNodes. If an error comes with an ID, the structure may exist already, or may be
+	// created later. After either of these two errors, call CreateDataStructure with that ID until it returns nil or
+	// ErrExists, and use a new context for each attempt.
+	//
+	// The other errors are ErrInvalidOptions, ErrLeaving and ErrClosed. A retry would fail in the same way.
 	AllocateNewDataStructure(opts ...AllocationOption) (*ID, error)
 
-	// AlterDataStructure changes options of a data structure; those that are not
-	// given stay. The change is a committed entry of the structure's own group:
-	// the group's leader moves replicas to where they belong by then, which may
-	// take a while. It waits until the change is committed or ctx ends; then it
-	// may still happen. Errors: ErrInvalidOptions, ErrDeleted, ErrUnknownStructure,
-	// ErrMalformedID, ErrClosed, ctx.Err(), each wrapped.
+	// AlterDataStructure changes the given options of a data structure, and keeps its other options. It returns when the
+	// structure's own Raft group has committed the change. The group's leader then moves the replicas to match the new
+	// options, which may take a while. If ctx ends before the commit, the change may still take effect.
 	//
-	// A sharded store is altered with all its shards, which needs the catalog's quorum too (ErrUnknownShards).
-	// After an error only some may have changed, which ConditionPartlyAltered reports: repeat the call.
+	// The error wraps ErrInvalidOptions, ErrDeleted, ErrUnknownStructure, ErrMalformedID, ErrClosed or ctx.Err().
+	//
+	// For a sharded store, the call alters all shards. It then also needs a quorum of the catalog, and can fail with
+	// ErrUnknownShards. After an error, only some shards may have changed, which ConditionPartlyAltered reports.
+	// Repeat the call to alter the others.
 	AlterDataStructure(ctx context.Context, id *ID, opts ...AllocationOption) error
 
-	// CreateDataStructure creates a data structure of a given ID: ErrExists if
-	// there is one, whose options may be others, since whoever subscribes first creates it with the
-	// defaults. It is the only way back for an ID that was deleted: the new
-	// structure is empty, and has nothing of the old one. It waits until ctx ends
-	// for the catalog (ErrCatalogUnavailable), and for nodes that the options allow
-	// (ErrNoNodes); then it may still be created, and ErrExists is what trying again
-	// gives. Other errors: ErrInvalidOptions, ErrMalformedID, ErrLeaving, ErrClosed.
+	// CreateDataStructure creates a data structure with the given ID and options. It returns ErrExists if the structure
+	// exists. That structure may have other options, because a first subscriber creates a structure with the defaults.
+	// Call it to use the ID of a deleted structure again, which a subscription cannot do. The new structure is empty,
+	// and inherits nothing from the deleted one.
+	//
+	// It waits until ctx ends for the catalog, and for nodes that the options allow. It then fails with
+	// ErrCatalogUnavailable or ErrNoNodes. The structure may still be created afterwards, and a retry then returns
+	// ErrExists. The other errors are ErrInvalidOptions, ErrMalformedID, ErrLeaving and ErrClosed.
 	CreateDataStructure(ctx context.Context, id *ID, opts ...AllocationOption) error
 
-	// DeleteDataStructure deletes a data structure, permanently and for everybody:
-	// each subscription gets ErrDeleted at once, and its channels close when what was
-	// committed before has been delivered. One that needs more than a minute for that
-	// is cut short, with ErrUndelivered; one on a node that is away at the time ends with
-	// what its node has. Replicas and files go on all nodes, also
-	// on those that are away at present, once they are back; but superseded replicas stay, and the
-	// log's files are not erased (docs/limits.md). Subscribing to the ID
-	// fails with ErrDeleted from then on, until CreateDataStructure.
-	// It needs a quorum of the structure and one of the catalog, and waits for both
-	// until ctx ends; then the structure may be deleted or not. Deleting what is
-	// deleted changes nothing. Errors: ErrUnknownStructure, ErrMalformedID, ErrClosed;
-	// when ctx ends ErrCatalogUnavailable, or ctx.Err() alone if it is the structure
-	// that has no quorum.
+	// DeleteDataStructure deletes a data structure permanently, on all nodes. Subscribing to its ID then fails with
+	// ErrDeleted, until CreateDataStructure creates it again. Deleting a deleted structure changes nothing.
 	//
-	// A sharded store is deleted with all its shards (ErrUnknownShards). After an error, repeat the call:
-	// some of them may be gone.
+	// Each subscription receives ErrDeleted at once. Its channels close when it has delivered the changes that were
+	// committed before the deletion. If that takes more than a minute, it ends with ErrUndelivered. A subscription on a
+	// node that is unreachable at the time ends after the changes that its node has.
+	//
+	// Every node removes its replica and the replica's files. A node that is away does so when it returns. Superseded
+	// replicas remain, and the files of the log are not erased (see docs/limits.md).
+	//
+	// The call needs a quorum of the structure and a quorum of the catalog, and waits for both until ctx ends. The
+	// structure may then be deleted or not. The error is ErrCatalogUnavailable if the catalog had no quorum, and only
+	// ctx.Err() if the structure had none. The other errors are ErrUnknownStructure, ErrMalformedID and ErrClosed.
+	//
+	// For a sharded store, the call deletes all shards, and can fail with ErrUnknownShards. After an error, only some
+	// shards may be gone, so repeat the call.
 	DeleteDataStructure(ctx context.Context, id *ID) error
 
-	// DataStructures lists all data structures of the cluster, in the order of
-	// their IDs. It needs a quorum of the catalog, and waits for it until ctx
-	// ends (ErrCatalogUnavailable); everything else goes on without one.
+	// DataStructures lists all data structures of the cluster, in the order of their IDs. It waits for a quorum of the
+	// catalog until ctx ends, and then fails with ErrCatalogUnavailable. The structures themselves keep working without
+	// that quorum.
 	DataStructures(ctx context.Context) ([]DataStructure, error)
 
 	// SubscribeToDataStructure subscribes to a data structure. It returns the propose channel, the commit channel,
@@ -177,119 +179,142 @@ type CopyCat interface {
 	// channel then closes, and further sends block forever. If your loop can pause for seconds, select on the error channel beside each send.
 	SubscribeToDataStructure(id *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error)
 
-	// SubscribeToDataStructureWithStringID is SubscribeToDataStructure with
-	// the ID as text: ErrMalformedID if it is none.
+	// SubscribeToDataStructureWithStringID is SubscribeToDataStructure with the ID as text. It returns ErrMalformedID
+	// if the text is not a valid ID.
 	SubscribeToDataStructureWithStringID(id string, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error)
 
-	// Subscribe subscribes to a data structure with a StateMachine, which CopyCat
-	// calls, instead of channels, which the program serves: a proposal can wait for its
-	// result, reads can be linearizable, snapshots are written while changes go on, and
-	// many changes are taken by one call. Both kinds may subscribe to the same structure.
-	// As for the rest it is SubscribeToDataStructure, with the same errors.
+	// Subscribe subscribes a [StateMachine] to a data structure. CopyCat calls the state machine, so the program needs no
+	// loop that serves channels. A proposal can wait for its result, and reads can be linearizable. Changes continue
+	// while a snapshot is written, and one call of Apply can take many changes.
+	//
+	// State machines and channels may subscribe to the same structure. Subscribe creates a structure, blocks and fails
+	// in the same cases as SubscribeToDataStructure. To pass a context or options, use [SubscribeWith].
 	Subscribe(id *ID, machine StateMachine) (*Subscription, error)
 
-	// Status says how this node and its replicas do. It waits neither for the disk
-	// nor for other nodes; its cost grows with the number of replicas here. What it
-	// returns belongs to the caller. Roles and members are those of now, positions may be
-	// some tenths of a second old. After Shutdown it goes on to tell what it was.
+	// Status describes this node and its replicas. The caller owns the result. Roles and members are current, and log
+	// positions may be some tenths of a second old. After Shutdown, Status returns the node's last state.
+	//
+	// It waits neither for the disk nor for other nodes. Its cost grows with the number of replicas on this node.
 	Status() Status
 
-	// DataStructureStatus is what Status says of one structure, at a cost that does not
-	// grow with the number of replicas here. False: this node has no replica of it, and
-	// knows nothing of the structure but where others are.
+	// DataStructureStatus returns what Status reports about one structure. Its cost does not grow with the number of
+	// replicas on this node. It returns false if this node has no replica of the structure. Such a node knows at most
+	// where the replicas are.
 	DataStructureStatus(id *ID) (StructureStatus, bool)
 
-	// WaitHealthy returns when every structure that has a replica on this node, had one that
-	// was quarantined as corrupt, or is to get one for a subscription, could do without one of
-	// its nodes, this one for instance: its leader has heard enough voters, within the last
-	// seconds, and they hold what was committed before the call; so does the replica here.
-	// A voting node also waits for the structures that lack a voter which it is to take over,
-	// so the call on a replacement is the gate for replacing the next machine.
-	// A voter counts only if its node has told this one that its disk takes writes.
-	// On a voting node of a standby site that is not drained, it also waits until that site has a
-	// copy of every structure. That wakes all quiesced structures, so do not use it as a periodic probe.
-	// Call it before Shutdown in a rolling restart, and after the start, when the program
-	// has subscribed: for that only the command copycat wait waits. Structures with fewer than
-	// three voters, as in a cluster of two nodes, cannot do without one, and count as healthy
-	// with all they can have. It waits until ctx ends: then it returns an *UnhealthyError with
-	// what is missing. ErrClosed after Shutdown, or in an *UnhealthyError.
+	// WaitHealthy waits until every structure on this node could lose one of its nodes, such as this one. In a rolling
+	// restart, call it before Shutdown, and again after the start. Subscribe before that second call, because
+	// WaitHealthy does not wait for the program to subscribe. Only the command copycat wait does.
+	//
+	// The call covers each structure that has a replica on this node, had one that was quarantined as corrupt, or is
+	// about to get one for a subscription. A structure is healthy when all of the following hold:
+	//
+	//   - Its leader has heard from enough voters within the last few seconds. A voter counts only if its node has told
+	//     this node that its disk takes writes.
+	//   - Those voters hold everything that was committed before the call.
+	//   - The replica on this node holds those changes too.
+	//
+	// A structure with fewer than three voters, as in a cluster of two nodes, cannot lose a node. It counts as healthy
+	// once it has all the voters that it can have.
+	//
+	// A voting node also waits for the structures whose missing voter it is going to replace. So when you replace
+	// machines, wait for this call on each new machine before you replace the next one.
+	//
+	// A voting node of a standby site also waits until that site has a copy of every structure, unless the node is
+	// drained. That wakes all quiesced structures, so do not use the call as a periodic probe.
+	//
+	// If ctx ends first, the error is an *UnhealthyError that lists what is missing. After Shutdown the error is
+	// ErrClosed, which an *UnhealthyError may wrap.
 	WaitHealthy(ctx context.Context) error
 
-	// WriteMetrics writes the metrics of this node to w, in the text format that
-	// Prometheus and others read: mount it in an HTTP handler of yours. Its names begin
-	// with copycat_, and docs/reference/metrics.md says which to watch. It returns w's error.
+	// WriteMetrics writes this node's metrics to w, in the text format of Prometheus, and returns the error of w. Call it
+	// from an HTTP handler of your own. The metrics' names begin with copycat_, and docs/reference/metrics.md says which
+	// ones to watch.
 	WriteMetrics(w io.Writer) error
 
-	// Events subscribes to what happens to the structures of which this node
-	// holds a replica, from now on. buffer is how many events wait to be read (1
-	// at least, 65,536 at most): above, the oldest are dropped and counted. Close
-	// ends it. After Shutdown its channel is closed from the beginning.
+	// Events subscribes to the future events of the structures that have a replica on this node. Up to buffer events wait
+	// to be read, and that number is kept between 1 and 65,536. When the buffer is full, CopyCat drops the oldest event
+	// and counts it. Call [EventSubscription.Close] to end the subscription. After Shutdown, Events returns a
+	// subscription whose channel is closed already.
 	Events(buffer int) *EventSubscription
 
-	// Leave takes the node out of its cluster permanently: leaderships and voters
-	// move to other nodes first, and Shutdown follows when none of its replicas is
-	// a member of any group. Where no node can take a voter's place the structure
-	// goes on with fewer voters: 3 nodes that become 2 keep one voter and one
-	// learner. Before it leaves a structure with one voter, it waits for a node that
-	// is down in a running data center and could take the place, until that one
-	// returns, is removed, or has been forgotten by gossip.
-	// Subscriptions of this node end first, as by Shutdown: close
-	// their propose channels before, and wait for the end of their commit channels,
-	// if everything that was sent is to be delivered.
+	// Leave removes this node from its cluster permanently. It moves the node's leaderships and votes to other nodes.
+	// When none of the node's replicas is a member of a Raft group any more, it calls Shutdown. That takes seconds, or as
+	// long as the transfer of the largest snapshot to another node. Meanwhile Status shows what is left.
 	//
-	// It waits until that is done: for seconds, or as long as the largest
-	// snapshot takes to another node. Status shows what is left. When ctx ends
-	// first it returns a *LeaveError with what is still here, and the node goes
-	// on, with the replicas that it has: subscribe again, if it is to be used. If no
-	// other node is alive nothing is done, and its subscriptions go on too: a
-	// *LeaveError with ErrNoOtherNode. ErrLeaving: another call is in progress, as
-	// creating and subscribing say meanwhile. ErrClosed after Shutdown, or, in a
-	// *LeaveError, when that came first.
+	// Leave first ends this node's subscriptions, as Shutdown does. If every change that you have sent must be delivered,
+	// close the propose channels before the call, and wait until the commit channels have closed.
+	//
+	// If no node can take over a vote, the structure continues with fewer voters. When three nodes become two, it keeps
+	// one voter and one learner. Before Leave reduces a structure to one voter, it looks for a node that could take the
+	// vote, and is down in a data center that still runs. It waits until such a node returns, is removed, or has been
+	// forgotten by gossip.
+	//
+	// It fails in these cases:
+	//
+	//   - If ctx ends first, the error is a *LeaveError that lists what is still here. The node keeps running with its
+	//     remaining replicas. To go on using it, subscribe again.
+	//   - If no other node is alive, the error is a *LeaveError with ErrNoOtherNode. Nothing has changed, and the
+	//     subscriptions continue.
+	//   - If another call of Leave is in progress, the error is ErrLeaving. Calls that create a structure or subscribe
+	//     get the same error meanwhile.
+	//   - After Shutdown, the error is ErrClosed. If Shutdown interrupts the call, a *LeaveError wraps ErrClosed.
 	Leave(ctx context.Context) error
 
-	// Shutdown ends the node. Unlike after Leave, the others expect it back.
+	// Shutdown stops the node. The other nodes expect it to return, which they do not after Leave. They list it as down
+	// until it is back, and list a NonVoting node as down at once.
 	//
-	// If a structure would lose its quorum with this node, because other voters stop too or are down, Shutdown has just
-	// enough votes moved to nodes that stay. It waits up to Config.VoteMoveTimeout for that, beside its other waits. If
-	// that time ends first, the log names the structures, and the node's disk must be kept. An ordinary restart moves nothing.
+	// All subscriptions end, and report their unresolved proposals. When Shutdown returns, the node's goroutines have
+	// ended, and its ports and files are free. There are two exceptions. The goroutine of memberlist's last probe may
+	// remain for some seconds, which matters to tests that look for leaks. And if a propose channel is still open, its
+	// error channel may close after Shutdown has returned.
 	//
-	// All waits together end within 25 s. Only a lock that a copycat command holds through this node can delay Shutdown
-	// further, until the command ends or its TTL is over.
+	// You may call Shutdown from a SnapshotProvider, or from the goroutine that reads a commit channel. A second call
+	// does nothing, except that it waits for a call that is in progress.
 	//
-	// Subscriptions end, with their unresolved proposals
-	// reported; when it returns, goroutines have ended and ports and files are free. It
-	// waits for unread errors to be read, a second if nobody reads and some seconds at most,
-	// but not for a SnapshotProvider that blocks, nor for the rest of a snapshot that is being
-	// loaded: that SnapshotConsumer returns ErrClosed. The goroutine of a consumer may
-	// call it, and a provider. Calling it again does nothing, but waits for a call that is
-	// in progress. The other nodes list the node as down until it is back, a NonVoting node at once. One goroutine
-	// may stay for some seconds, which matters to tests that look for leaks: memberlist's last probe.
+	// All of Shutdown's waits together end within 25 s. Only a lock that a copycat command holds through this node can
+	// delay it further, until the command ends or the lock's TTL is over. Shutdown finishes the node's work in this order:
 	//
-	// It first gives the running handlers of Consume a second to finish, as Leave does. It then cancels the ready-made
-	// structures' loops (Consume, Election.Run and Lease.KeepAlive), and waits up to two seconds for them. Unfinished
-	// jobs and events are delivered again. Shutdown stops waiting for a loop whose structure has no quorum.
-	// It waits up to five more seconds for what the ready-made structures have promised to finish
-	// in the background, such as an Ack whose context had ended. Changes that were sent and are pending then get up to
-	// two seconds to commit, unless their structure has no quorum. It then refuses new calls of [Call], closes the
-	// sharded stores, and waits up to two seconds for those and for running call handlers. Then sessions with a TTL expire,
-	// so that their locks pass on. Shutdown waits up to two seconds for that to commit.
-	// A structure that is led here and is about to get its third voter has up to five seconds for that.
-	// If voters are in distant data centers, it also takes up to a second to transfer this node's leaderships.
-	// It does not wait for a loop to work off its last commits. If a propose channel is still open, its error channel may close after Shutdown returns.
+	//  1. It gives the running handlers of Consume a second to finish, as Leave does.
+	//  2. It cancels the loops of the ready-made structures (Consume, Election.Run and Lease.KeepAlive), and waits up to
+	//     two seconds for them. It stops waiting for a loop whose structure has no quorum. Unfinished jobs and events are
+	//     delivered again.
+	//  3. It waits up to five seconds for what the ready-made structures have promised to finish in the background, such
+	//     as an Ack whose context had ended.
+	//  4. It gives pending changes up to two seconds to commit, unless their structure has no quorum.
+	//  5. It refuses new calls of [Call], and closes the sharded stores. It waits up to two seconds for those stores and
+	//     for running call handlers.
+	//  6. It expires the sessions that have a TTL, so that their locks pass on. It waits up to two seconds for that to commit.
+	//
+	// It also waits in these cases:
+	//
+	//   - If a structure would lose its quorum with this node, because other voters are down or stop too, Shutdown has
+	//     just enough votes moved to nodes that stay. It waits up to Config.VoteMoveTimeout for that, beside its other
+	//     waits. If that time ends first, the log names the structures, and you must keep the node's disk. An ordinary
+	//     restart moves no votes.
+	//   - If this node leads a structure that is about to get its third voter, Shutdown waits up to five seconds for that voter.
+	//   - If voters are in distant data centers, it takes up to a second to transfer this node's leaderships.
+	//   - If an error channel has unread errors, it waits for them to be read. That takes a second if nobody reads, and
+	//     some seconds at most.
+	//
+	// Shutdown does not wait for a loop to work off its last commits, or for a SnapshotProvider that blocks. It also does
+	// not wait for the rest of a snapshot that is being loaded: that call of the SnapshotConsumer returns ErrClosed.
 	Shutdown()
 }
 
-// NewCopyCat starts a node. On a data directory that has been in a cluster it
-// returns when its log is read and it has asked its peers, for a few seconds at most, what was deleted
-// meanwhile. It needs no peer for that, and finds the cluster again by itself. On an empty one it waits up to
-// Config.JoinTimeout for one of its peers: ErrNoCluster if none answers, unless
-// Config.Bootstrap lets it start a cluster then. With Config.BootstrapExpect it waits without a time limit.
-// Without peers, a node on loopback starts a cluster, and any other node needs Config.Bootstrap for that.
+// NewCopyCat starts a node.
 //
-// Other errors: ErrConfig, ErrDataDir (which ErrLocked, ErrNewerFormat and
-// errors of the file system come wrapped in), ErrAddressInUse, ErrListen,
-// ErrWrongCluster, ErrDuplicateNode, ErrDiskFull and ErrStorageFailed. After an error nothing is left running, and the
-// directory can be used again.
+// If the data directory has been in a cluster, the call reads the log, and asks the node's peers what was deleted
+// meanwhile. It waits a few seconds at most for their answer. The node starts even if no peer answers, and finds its
+// cluster again by itself.
+//
+// If the data directory is empty, the call waits up to Config.JoinTimeout for one of the peers. If none answers, it
+// fails with ErrNoCluster, unless Config.Bootstrap lets it start a cluster. With Config.BootstrapExpect it waits without
+// a time limit. Without peers, a node on loopback starts a cluster, and any other node needs Config.Bootstrap for that.
+//
+// The other errors are ErrConfig, ErrDataDir, ErrAddressInUse, ErrListen, ErrWrongCluster, ErrDuplicateNode, ErrDiskFull
+// and ErrStorageFailed. ErrDataDir also wraps ErrLocked, ErrNewerFormat and the errors of the file system. After an
+// error nothing is left running, and the directory can be used again.
 func NewCopyCat(config *Config) (CopyCat, error) {
 	return NewCopyCatContext(context.Background(), config)
 }

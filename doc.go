@@ -28,17 +28,20 @@
 // # Replicating data
 //
 // The first subscriber creates a structure. [NamedID] gives all programs the same ID for a name.
-// There are four ways to replicate it:
+// Choose the API by where your state lives:
 //
-//   - [CopyCat.SubscribeToDataStructure] exchanges changes as bytes over channels. [SubscribeToDataStructureWith] adds
-//     a handle that waits for writes and for current reads, and serves programs that only write.
+//   - [TypedMachine] replicates a Go value of your own, given one function that applies a change. Start here.
 //   - The ready-made structures below [github.com/copycat-replication/copycat/structures] need no
 //     replication code: a map, a sharded store, a lock, a leader election, a membership group, a
 //     queue, an event log and a single value.
-//   - [TypedMachine] replicates a Go value of your own, given one function that applies a change.
-//   - A [StateMachine], passed to [SubscribeWith], controls its own encoding and streams its snapshots. It can
-//     add timers ([TimerHandler]), sessions ([SessionObserver]), events ([Feed]) and its own storage ([Durable]).
-//     Package [github.com/copycat-replication/copycat/copycatbolt] has one for a bbolt database.
+//   - A [StateMachine], passed to [SubscribeWith], suits a large state, because it controls its own encoding and streams
+//     its snapshots. It can add timers ([TimerHandler]), sessions ([SessionObserver]) and events ([Feed]).
+//   - A [Durable] state machine keeps its state in a database.
+//     Package [github.com/copycat-replication/copycat/copycatbolt] has one for bbolt.
+//   - [CopyCat.SubscribeToDataStructure] exchanges changes as bytes over channels, for a program that runs the apply
+//     loop itself. [SubscribeToDataStructureWith] adds a handle that waits for writes and for current reads, and serves
+//     programs that only write.
+//   - The module [github.com/copycat-replication/copycat/hashiraft] runs an FSM that was written for hashicorp/raft.
 //
 // A promotion, a recovery or an undo ends subscriptions. A long-running program opens them through [KeepOpen].
 //

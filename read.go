@@ -59,20 +59,22 @@ func (s *Subscription) Read(ctx context.Context, level ReadLevel) (err error) {
 	return nil
 }
 
-// ReadBarrier waits until the state machine here has applied all that was committed
-// anywhere before the call: what is read from it after that is not out of date
-// (linearizable). Without it, reads see a state that was everybody's at some time, and
-// may be behind. What Send has taken and is not committed yet is not waited for: a
-// Propose after it is, since changes keep their order. A Propose that has returned ErrOutcomeUnknown
-// is settled first, which may take a commit. Otherwise it takes a round trip to the
-// structure's leader, and from there one to a majority, unless this node has one of its
-// three voters. It writes nothing, but may wait for changes that are on their way to the
-// disks of a majority. Without a quorum it waits until ctx ends. Many at a time cost as
-// much as one. Not from within the state machine. Errors, each wrapped: ctx's, ErrClosed, and what
-// has ended the subscription (ErrDeleted, ErrRebuilt, ErrStateMachine).
+// ReadBarrier waits until this subscription's state machine has applied every change that was committed, on any node,
+// before the call. A read of the state machine after the call is therefore linearizable. Without a barrier, a read sees
+// a state that all subscribers pass through, but that state may be old. Do not call it from the state machine.
 //
-// Under [WithReadDelay] it needs no round trip while reads continue. A change then counts as committed
-// once any subscriber has received it.
+// It does not wait for changes from Send that are still pending. To wait for those, call Propose after them, because
+// changes keep their order. If a Propose has returned ErrOutcomeUnknown, ReadBarrier first settles that outcome, which
+// may take a commit.
+//
+// Otherwise a barrier costs a round trip to the structure's leader, and one from the leader to a majority. The second
+// round trip is not needed if this node has one of the structure's three voters. Concurrent calls together cost as much
+// as one. A barrier writes nothing, but it may wait for changes that are on their way to the disks of a majority.
+// Under [WithReadDelay] it needs no round trip while reads continue. A change then counts as committed once any
+// subscriber has received it.
+//
+// Without a quorum it waits until ctx ends. The error wraps the error of ctx, ErrClosed, or the cause that has ended the
+// subscription, such as ErrDeleted, ErrRebuilt or ErrStateMachine.
 func (s *Subscription) ReadBarrier(ctx context.Context) error {
 	return s.afterWait(s.sub.ReadBarrier(ctx))
 }

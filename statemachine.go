@@ -7,56 +7,58 @@ import (
 	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
-// StateMachine is a data structure that CopyCat drives: the other way to subscribe,
-// beside channels. Apply, Capture and Restore are called from one goroutine at a
-// time, so that they need no lock against each other; readers need one against Apply and Restore.
+// StateMachine is your copy of a data structure, in a form that CopyCat calls. It is the alternative to subscribing with
+// channels. CopyCat calls Apply, Capture and Restore from one goroutine at a time, so they need no lock against each
+// other. Code that reads the state needs a lock against Apply and Restore.
 //
-// All programs that subscribe to a structure must come to the same state by the same
-// changes, whichever way they subscribe: what Apply does depends on nothing but state and
-// changes, not on the clock, on chance or on the order of a Go map. The package copycattest has a test
-// for it. For time and sessions, implement CommitApplier, TimerHandler or SessionObserver.
+// All subscribers of a structure must reach the same state from the same changes, whether they use a state machine or
+// channels. So Apply must depend only on the state and the changes, and never on the clock, on random numbers or on the
+// order of a Go map. Package copycattest has a test for that. To use time or sessions, implement [CommitApplier],
+// [TimerHandler] or [SessionObserver].
 //
-// A program that starts again hands over an empty state machine, and gets all of the
-// structure: a snapshot, if there is one, and the changes since.
+// After a restart, the program subscribes with an empty state machine. CopyCat then delivers the whole structure: a
+// snapshot, if there is one, and the changes after it. A program that keeps its state in a database of its own
+// implements [Durable].
 type StateMachine interface {
-	// Apply takes the next committed changes, in their order: first is the number of
-	// the first one, and the others follow without a gap. It is the same on every node, and never
-	// used twice in one incarnation of a structure, which begins with 1 (also when it is created
-	// anew after it was deleted). A program that keeps its state in a database of its own implements Durable.
+	// Apply applies the next committed changes, in order. first is the number of the first change, and the others follow
+	// without a gap. A change has the same number on every node. The numbers begin at 1, and no number is used for two
+	// changes in one incarnation of a structure. A structure that is deleted and created again begins at 1 again.
 	//
-	// The bytes of the changes belong to the state machine, which may keep and change them;
-	// the slice that holds them does not, and is used again. Small changes share allocations of up to 14 KiB,
-	// which one that is kept keeps: copy what is to stay for long. The results, if there are any,
-	// answer the changes one by one: each goes to the Propose that waits for it here. Nil
-	// means none, and so does what is missing at the end.
+	// The results are optional, and answer the changes one by one. Each result goes to the call of Propose that waits
+	// for that change on this node. A result that is nil, or missing at the end of the slice, means no result.
 	//
-	// There is no way to refuse a change: it is committed. If you skip one that you do not know, return
-	// an error from Capture until the next Restore, because another version of the program may have applied it.
-	// A panic ends the subscription with ErrStateMachine, and nothing else;
-	// a new subscription meets the same change again, so fix Apply first.
-	// While Apply does not return, this subscription waits, and no other.
+	// The state machine owns the bytes of each change, and may keep or modify them. It must not keep the outer slice,
+	// which CopyCat reuses. Small changes share allocations of up to 14 KiB, and one change that you keep holds its
+	// whole allocation in memory. So copy the bytes that you keep for long.
+	//
+	// Apply cannot refuse a change, because the change is committed already. If you skip a change that you do not know,
+	// return an error from Capture until the next Restore, because another version of the program may have applied it.
+	//
+	// A panic ends this subscription with ErrStateMachine, and affects nothing else. A new subscription receives the
+	// same change again, so fix Apply first. An Apply that blocks stalls only its own subscription.
 	Apply(first uint64, changes [][]byte) (results []any)
 
-	// Capture takes hold of the state as it is now, quickly, since changes wait for it: copy
-	// what is small, or take what an immutable structure or a database offers for it. The
-	// function that it returns writes that state, while Apply goes on, and is called once,
-	// from another goroutine. Its writer is slowed down on a busy node, keeps nothing of
-	// what it is given, and fails when the snapshot is given up: let go of what Capture has
-	// taken in any case. An error goes to the error channel, as ErrStateMachine, and another
-	// subscriber is asked.
+	// Capture captures the present state for a snapshot, and returns a function that writes it. Changes wait for Capture,
+	// so it must be quick. Copy a small state, or use the snapshot that an immutable structure or a database offers.
 	//
-	// It is also called when a subscription begins, before anything else: see SnapshotProvider.
-	// What is written then, at once, may have 32 MiB; a larger state that the structure lacks ends the
-	// subscription with ErrExistingData. A later snapshot that is empty, or the same as that one,
-	// is refused until the state machine has written another. StateSizer lifts that rule.
+	// CopyCat calls write once, from another goroutine, while Apply continues. The writer keeps none of the bytes that
+	// it is given. It slows down on a busy node, and fails if CopyCat abandons the snapshot. So write must release what
+	// Capture has taken, whether it succeeds or fails. An error reaches the error channel as ErrStateMachine, and CopyCat
+	// asks another subscriber for the snapshot.
+	//
+	// CopyCat also calls Capture at the start of a subscription, before any other method, as [SnapshotProvider] describes.
+	// That first state is written at once, and may have up to 32 MiB. If it is larger and the structure lacks it, the
+	// subscription ends with ErrExistingData. CopyCat refuses a later snapshot that is empty or the same as the first
+	// state, until the state machine has written a different one. Implement [StateSizer] to lift that rule.
 	Capture() (write func(io.Writer) error, err error)
 
-	// Restore replaces the whole state by what a Capture has written, on this node or on
-	// another one; no bytes at all are the state of a structure that began with nothing.
-	// An error goes to the error channel, as ErrStateMachine, and Restore is called
-	// again after a second, unless the subscription is to end: nothing is applied to a
-	// state that is not whole. Only after such an error may a snapshot be older than what
-	// was applied before; the changes since then are applied again, under the same numbers.
+	// Restore replaces the whole state with a snapshot that Capture has written, on this node or on another one. An
+	// empty snapshot is the state of a structure that began without data.
+	//
+	// An error reaches the error channel as ErrStateMachine. CopyCat calls Restore again after a second, unless the
+	// subscription is ending, and applies no change until Restore has succeeded. Only after such an error may a snapshot
+	// be older than the changes that were applied before. CopyCat then applies the changes after that snapshot again,
+	// with the same numbers.
 	Restore(from io.Reader) error
 }
 

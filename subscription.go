@@ -150,8 +150,7 @@ func (a api) Subscribe(id *ID, machine StateMachine) (*Subscription, error) {
 	return s, nil
 }
 
-// Subscription is a StateMachine's connection with its structure. All methods are
-// safe for concurrent use.
+// Subscription connects a [StateMachine] with its data structure. All methods are safe for concurrent use.
 type Subscription struct {
 	nodeHandle
 	id     ID
@@ -198,62 +197,73 @@ func engineOf(s *Subscription) *raftgroup.Subscription {
 // nodeHandle is embedded without exporting a field.
 type nodeHandle = node.Handle
 
-// Propose proposes a change and waits until it is committed, and applied by the state
-// machine here. It returns what Apply has returned for it, or nil. Propose copies the change.
-// It must not be called from within a method of the state machine.
+// Propose proposes a change, and waits until the change is committed and this subscription's state machine has applied
+// it. It returns the result of Apply for the change, or nil if there is none. Propose copies the change. Do not call it
+// from a method of the state machine.
 //
-// An error is a *ProposalError. With ErrNeverCommitted, ErrProposalExpired, ErrNilProposal or
-// ErrProposalTooLarge the change is not committed and will not be. With ErrOutcomeUnknown it
-// may have been, or may yet be: most often since ctx has ended, whose error is wrapped too. So is
-// ErrClosed where this node or the subscription has ended, ErrDeleted or ErrStateMachine.
-// ErrNoResult stands alone: the change is committed, but Apply was not called
-// for it here, or has not returned: this node got the change as a part of a snapshot, or the
-// subscription has ended.
+// An error is a *ProposalError, which says what has become of the change:
 //
-// Once ctx has ended, the change is not sent again, although a copy in the network may still commit. The next
-// linearizable read on this subscription waits for that outcome: a change that it does not show never commits.
+//   - With ErrNeverCommitted, ErrProposalExpired, ErrNilProposal or ErrProposalTooLarge, the change is not committed,
+//     and never will be.
+//   - With ErrOutcomeUnknown, the change may be committed, now or later. The error also wraps the cause. That is most
+//     often the error of ctx. It can also be ErrDeleted, ErrStateMachine, or ErrClosed if the node or the subscription has ended.
+//   - With ErrNoResult, which comes without the errors above, the change is committed. Apply was not called for it
+//     here, or has not returned, because this node received the change inside a snapshot or the subscription has ended.
 //
-// To propose a change again is of use after ErrProposalExpired, and after an ErrNeverCommitted
-// that wraps nothing else, or only the error of ctx: then with a new one. Other refusals come again,
-// and at once: pause before the next attempt after ErrReplicaStopped, unless that wraps
-// ErrStorageFailed, which takes a restart; make none after the rest.
+// Once ctx has ended, CopyCat does not send the change again, although a copy in the network may still commit. The next
+// linearizable read on this subscription waits for that outcome. If that read does not show the change, it never commits.
+//
+// Whether to retry a refused change depends on the error:
+//
+//   - Retry after ErrProposalExpired, and after an ErrNeverCommitted that wraps nothing else.
+//   - Retry with a new context if ErrNeverCommitted wraps only the error of ctx.
+//   - Pause before you retry after ErrReplicaStopped, because an immediate retry fails at once. If the error also wraps
+//     ErrStorageFailed, the node needs a restart first.
+//   - Do not retry after any other refusal. The retry would fail at once with the same error.
 func (s *Subscription) Propose(ctx context.Context, change []byte) (result any, err error) {
 	return s.sub.ProposeCopy(ctx, 0, change)
 }
 
-// Send proposes a change and does not wait for its outcome: it is applied here and
-// everywhere, or the error channel has a *ProposalError. It blocks while more than
-// Config.WindowBytes are pending. Changes that one goroutine sends are committed in
-// that order, also across the end of a session, unless that has a TTL. Send copies the change. An error
-// is a *ProposalError with ErrNeverCommitted, ErrNilProposal or ErrProposalTooLarge, and means that it was not proposed;
-// with the same ctx it would only come again.
+// Send proposes a change, and does not wait for its outcome. Either every subscriber applies the change, or
+// [Subscription.Errors] delivers a *ProposalError for it. Send copies the change. It blocks while more than
+// Config.WindowBytes are pending.
+//
+// The changes that one goroutine sends are committed in that order. The order also holds across the end of a session,
+// unless the session has a TTL.
+//
+// An error means that the change was not proposed. It is a *ProposalError with ErrNeverCommitted, ErrNilProposal or
+// ErrProposalTooLarge. A retry with the same ctx would fail in the same way.
 func (s *Subscription) Send(ctx context.Context, change []byte) error {
 	return s.sub.Send(ctx, bytes.Clone(change))
 }
 
-// Errors hands out *ProposalError for what was sent by Send and is not committed, or
-// may not have been, and warnings; it is closed after the subscription has ended. When it is not read,
-// the oldest warnings are dropped; errors about proposals are kept, and fill the window
-// of Send and Propose. So do not propose from the goroutine that reads it: that may wait for itself.
+// Errors returns the error channel, which closes after the subscription has ended. It delivers warnings, and a
+// *ProposalError for each change from Send that did not commit or may not have.
+//
+// If nobody reads the channel, CopyCat drops the oldest warnings. It keeps the proposal errors, which count against
+// Config.WindowBytes and finally block Send and Propose. So do not propose from the goroutine that reads the channel,
+// because that goroutine could wait for itself.
 func (s *Subscription) Errors() <-chan error { return s.sub.Errors() }
 
-// Done is closed when the state machine receives no more changes, so that direct reads of it become stale.
-// Unlike Errors, it serves any number of goroutines.
+// Done returns a channel that closes when the state machine receives no more changes. From then on, direct reads of the
+// state machine become stale. Unlike Errors, the channel serves any number of goroutines.
 func (s *Subscription) Done() <-chan struct{} { return s.sub.Done() }
 
 // Err returns nil until Done is closed, and then the cause: ErrStateMachine with the panic and its stack,
 // ErrClosed after Unsubscribe or Shutdown, or another error that has ended the subscription, such as ErrDeleted.
 func (s *Subscription) Err() error { return s.sub.Err() }
 
-// Unsubscribe ends the subscription: nothing can be proposed any more, and what was is
-// settled and applied, which it waits for; and for a snapshot, if one is due, or was just made
-// on this node. When ctx ends first it returns its error, and the
-// subscription ends all the same when that is done. Shutdown and Leave end all subscriptions,
-// and a panic its own, without waiting until all that is committed is applied.
-// Not from within the state machine, or the function that Capture returns: it would wait for itself.
+// Unsubscribe ends the subscription. It refuses new proposals, and waits until each earlier proposal is applied or has
+// failed. It also waits for a snapshot that is due, or that this node has just produced. If ctx ends first, Unsubscribe
+// returns the error of ctx, and the subscription still ends once that work is done.
 //
-// If the subscription has a TTL or its state machine sees sessions, Unsubscribe also waits until the end
-// of the session has committed. Without a quorum it stops waiting for that after five seconds and returns nil.
+// If the subscription has a TTL or its state machine sees sessions, Unsubscribe also waits until the end of the session
+// has committed. Without a quorum it stops waiting for that after five seconds, and returns nil.
+//
+// Do not call it from the state machine or from the function that Capture returns, because it would wait for itself.
+//
+// Shutdown and Leave end all subscriptions, and a panic in a state machine ends that machine's subscription. Unlike
+// Unsubscribe, they do not wait until all committed changes are applied.
 func (s *Subscription) Unsubscribe(ctx context.Context) error { return s.sub.Unsubscribe(ctx) }
 
 // RequireFeatureLevel raises the structure to a feature level, permanently, unless it has it already.
