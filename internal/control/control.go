@@ -89,9 +89,6 @@ func Answers(n *Node) nodestatus.Answers {
 	return slices.Concat(dataRoutes(n), maintenanceRoutes(n), subscriberRoutes(n), backupRoutes(n), []nodestatus.Route{
 		nodestatus.GetStatus.Route(n.status), nodestatus.GetHealth.Route(n.awaitHealth), nodestatus.Leave.Route(n.leave),
 		nodestatus.Alter.Route(n.alter), nodestatus.AlterVoterList.Route(n.alter), nodestatus.Drop.Route(n.drop),
-		nodestatus.AwaitRedundant.Route(func(ctx context.Context, s id.Structure) (struct{}, error) {
-			return struct{}{}, n.Structures().AwaitRedundant(ctx, s)
-		}),
 		nodestatus.GetCluster.Route(n.cluster), nodestatus.GetNearest.Route(n.nearest), nodestatus.Primary.Route(n.primary),
 		nodestatus.Promote.Route(n.promote), operator.GetLeftovers.Route(bounded(n, n.Purger.List)), operator.PurgeLeftovers.Route(bounded(n, n.Purger.Purge)),
 		operator.PlanSuperseded.Route(bounded(n, n.planSuperseded)), operator.BackupSuperseded.Route(n.backUpSuperseded),

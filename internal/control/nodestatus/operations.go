@@ -52,7 +52,7 @@ var (
 	StoreSnapshot = Operation[SnapshotPart, id.Node]{Path: "/store-snapshot"}
 	// Alter changes a structure's options.
 	Alter = Operation[Alteration, struct{}]{Path: "/alter"}
-	// AlterVoterList is Alter for a request with VoterDataCenters. The command of release 0.13 uses this path.
+	// AlterVoterList is Alter for a request with VoterDataCenters. The command of release 0.14 uses this path too.
 	AlterVoterList = Operation[Alteration, struct{}]{Path: "/alter/voter-list"}
 	// GetNearest returns copycat.NearestDataCenters of the node.
 	GetNearest = Operation[struct{}, []string]{Path: "/nearest"}
@@ -60,8 +60,6 @@ var (
 	Create = Operation[Creation, struct{}]{Path: "/create"}
 	// Drop deletes a structure. It refuses a shard whose store exists.
 	Drop = Operation[DropRequest, struct{}]{Path: "/drop"}
-	// AwaitRedundant returns when a structure could lose any one of its nodes. The command of release 0.13 calls it after Replace.
-	AwaitRedundant = Operation[id.Structure, struct{}]{Path: "/await-redundant"}
 	// AwaitArchived waits briefly until the cluster's archive holds all writes so far, and reports whether it does.
 	AwaitArchived = Operation[struct{}, bool]{Path: "/archive/await"}
 	// EndArchive tells all nodes that archiving has ended.

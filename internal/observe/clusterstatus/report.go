@@ -34,7 +34,6 @@ type Report struct {
 	Cataloged    []id.Structure
 	CatalogIndex uint64
 	Labels       []Label
-	HasKeys      bool   // always set, or release 0.13 would ignore Replica.Keys
 	Version      string // see Node.Version
 	Vitals       Vitals
 }

@@ -30,7 +30,7 @@ func (v *Surveyor) report(ctx context.Context) *clusterstatus.Report {
 		conditions[i].Cause = withoutProgramText(c.Cause, v.NameOf)
 	}
 	r := &clusterstatus.Report{Conditions: clusterstatus.Condense(v.Dir.Identity().NodeID, health.Wire(conditions)), Events: v.Events.Events()}
-	r.HasKeys, r.Version = true, release.Number
+	r.Version = release.Number
 	r.Vitals = v.Vitals()
 	r.Cataloged, r.CatalogIndex = v.Catalog.LocalIDs()
 	for s, l := range v.Names.Known() {

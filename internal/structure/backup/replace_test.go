@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
-	"github.com/copycat-replication/copycat/internal/control/nodestatus"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
@@ -269,8 +268,6 @@ func TestReplacementReachesTheStandby(t *testing.T) {
 		for _, through := range []int{2, 0} {
 			s.put("bad")
 			rig.Is(t, s.undo(through), nil)
-			ctx, target := s.Operator(s.ctx, through)
-			rig.Must(nodestatus.AwaitRedundant.Call(ctx, target, *ordersID))(t)
 			st, _ := s.Node(through).DataStructureStatus(ordersID)
 			rig.Equal(t, len(st.Voters) >= 3, true)
 			rig.Equal(t, s.value(), "good")

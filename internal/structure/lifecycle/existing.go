@@ -49,17 +49,3 @@ func (l *Service) locate(ctx context.Context, s id.Structure) (catalog.Record, e
 		}
 	}
 }
-
-// AwaitRedundant waits until a structure could lose any one of its nodes.
-func (l *Service) AwaitRedundant(ctx context.Context, s id.Structure) error {
-	if err := l.Node.CheckID(&s); err != nil {
-		return err
-	}
-	ctx, cancel := l.Node.Within(ctx)
-	defer cancel()
-	record, err := l.Catalog.Locate(ctx, s)
-	if err == nil {
-		err = l.Host.AwaitOthersHealthy(ctx, []id.Group{record.Group()})
-	}
-	return l.Node.Explain(err)
-}
