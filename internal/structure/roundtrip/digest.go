@@ -50,15 +50,13 @@ func (d *digester) ofKind(t *typeInfo, v reflect.Value, depth int) (sum uint64) 
 	case reflect.Pointer, reflect.Interface:
 		return d.of(v.Elem(), depth+1)
 	case reflect.Struct:
-		for _, f := range t.members {
+		for i, f := range t.members {
 			if !isEscapingHint(v, f) {
-				sum += digestMember(f.name, d.of(fieldAt(v, f.index), depth+1))
+				sum += digestMember(t.names[i], d.of(fieldAt(v, f.index), depth+1))
 			}
 		}
 	case reflect.Map:
-		for key, value := range v.Seq2() {
-			sum += mix(d.of(key, depth+1), d.of(value, depth+1))
-		}
+		return d.ofEntries(v, depth)
 	case reflect.Slice:
 		if v.Len() == 0 {
 			return 0
@@ -82,6 +80,14 @@ func isEscapingHint(v reflect.Value, f field) bool {
 	}
 	owner := reflect.Indirect(fieldAt(v, f.index[:len(f.index)-1]))
 	return owner.IsValid() && owner.Type() == reflect.TypeFor[url.URL]()
+}
+
+// ofEntries is separate from ofKind, because the variables that its loop captures move to the heap.
+func (d *digester) ofEntries(v reflect.Value, depth int) (sum uint64) {
+	for key, value := range entriesOf(v) {
+		sum += mix(d.of(key, depth+1), d.of(value, depth+1))
+	}
+	return sum
 }
 
 func (d *digester) ofElements(v reflect.Value, depth int) (sum uint64) {
@@ -119,11 +125,13 @@ func digestFloat(f float64) uint64 {
 	return math.Float64bits(f)
 }
 
-func digestMember(name string, value uint64) uint64 {
+func digestName(name string) uint64 { return xxhash.Sum64String(strings.ToLower(name)) }
+
+func digestMember(name, value uint64) uint64 {
 	if value == 0 {
 		return 0
 	}
-	return mix(xxhash.Sum64String(strings.ToLower(name)), value)
+	return mix(name, value)
 }
 
 func digestTime(t time.Time) uint64 {
@@ -214,7 +222,7 @@ func digestJSON(in *scanner) (sum uint64) {
 	switch {
 	case in.enter('{'):
 		for in.more() {
-			sum += digestMember(string(in.name()), digestJSON(in))
+			sum += digestMember(digestName(string(in.name())), digestJSON(in))
 		}
 	case in.enter('['):
 		for in.more() {

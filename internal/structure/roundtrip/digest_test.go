@@ -116,6 +116,16 @@ func TestDigestIsStable(t *testing.T) {
 	}
 }
 
+func TestDigestAllocatesNothingForAnEntry(t *testing.T) {
+	state := map[int]box[[]string]{}
+	for i := range 1000 {
+		state[i] = box[[]string]{[]string{"a"}}
+	}
+	if got := testing.AllocsPerRun(1, func() { Digest(&state) }); got > 100 {
+		t.Errorf("the digest of %d entries takes %v allocations", len(state), got)
+	}
+}
+
 func BenchmarkDigest(b *testing.B) {
 	state := map[string]tree{}
 	for i := range 100_000 {

@@ -4,6 +4,7 @@ import (
 	"encoding"
 	"encoding/json"
 	jsonv2 "encoding/json/v2"
+	"iter"
 	"reflect"
 	"slices"
 	"strings"
@@ -20,6 +21,7 @@ type typeInfo struct {
 
 	fields  []reflect.StructField // of a struct, without those that hold no data
 	members []field               // of a struct, as JSON names them
+	names   []uint64              // the digests of those names
 
 	// These describe the type and all that it leads to.
 	holdsTime, holdsInterface, holdsMap bool
@@ -42,6 +44,9 @@ func describe(t reflect.Type) *typeInfo {
 	}
 	if t.Kind() == reflect.Struct && !isSync(t) {
 		info.members = visible(fieldsOf(t, nil))
+		for _, member := range info.members {
+			info.names = append(info.names, digestName(member.name))
+		}
 		for f := range t.Fields() {
 			pointsToLock := f.Type.Kind() == reflect.Pointer && isSync(f.Type.Elem())
 			info.hasLock = info.hasLock || isSync(f.Type) || pointsToLock
@@ -95,6 +100,23 @@ func addressable(v reflect.Value) reflect.Value {
 	held := reflect.New(v.Type()).Elem()
 	held.Set(v)
 	return held
+}
+
+// entriesOf yields a map's entries without an allocation for each. A key and its element are valid until the next pair.
+// They have an address, unless the map is in an unexported field.
+func entriesOf(v reflect.Value) iter.Seq2[reflect.Value, reflect.Value] {
+	if !v.CanInterface() {
+		return v.Seq2()
+	}
+	return func(yield func(key, element reflect.Value) bool) {
+		key, element := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		for entry := v.MapRange(); entry.Next(); {
+			key.SetIterKey(entry)
+			if element.SetIterValue(entry); !yield(key, element) {
+				return
+			}
+		}
+	}
 }
 
 // exposed lifts the restrictions on an unexported field, which must have an address.
