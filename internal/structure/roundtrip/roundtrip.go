@@ -5,7 +5,7 @@
 // [Marshal] spares that work for a plain type, whose values JSON can alter only by replacing invalid UTF-8.
 //
 // It also handles JSON that another version of a type has written: see [Shape.Unknown] and [StateCodec].
-// [Digest] compares the copies of a state, and [Clone] separates a result from it.
+// [Digest] compares the copies of a state, and [Clone] separates a result from it. [StateCodec.Capture] copies it for a snapshot.
 package roundtrip
 
 import (

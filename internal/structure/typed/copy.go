@@ -167,17 +167,35 @@ func (m *Copy[S, C, R]) Capture() (func(io.Writer) error, error) {
 	if dropped := m.Dropped(); dropped != nil { // the engine asks only if a wrapper has hidden Dropped
 		return nil, fmt.Errorf("%w: %w", fault.ErrCopyIncomplete, dropped)
 	}
-	data, err := m.encodeState()
+	encode, err := m.captureState()
 	if err != nil {
-		return nil, fmt.Errorf("%w: encode state: %w", fault.ErrCodec, err)
+		return nil, encodingError(err)
 	}
 	return func(w io.Writer) error {
+		data, err := encode()
+		if err != nil {
+			return encodingError(err)
+		}
 		if _, err := io.WriteString(w, ability.TypedHeader); err != nil {
 			return err
 		}
-		_, err := w.Write(data)
+		_, err = w.Write(data)
 		return err
 	}, nil
+}
+
+func encodingError(err error) error { return fmt.Errorf("%w: encode state: %w", fault.ErrCodec, err) }
+
+// captureState returns a function that gives the encoding of the present state, also after later changes.
+// If the state cannot be copied, it is encoded at once.
+func (m *Copy[S, C, R]) captureState() (encode func() ([]byte, error), _ error) {
+	if m.json != nil && !m.initial { // encodeState has a fallback for the initial state
+		if encode := m.json.Capture(&m.state); encode != nil {
+			return encode, nil
+		}
+	}
+	data, err := m.encodeState()
+	return func() ([]byte, error) { return data, nil }, err
 }
 
 func (m *Copy[S, C, R]) encodeState() ([]byte, error) {

@@ -125,6 +125,29 @@ func TestTypedStateThatJSONWouldAlterIsReplayed(t *testing.T) {
 	})
 }
 
+// Plain data is checked while the snapshot is written, after Capture has succeeded.
+func TestTypedPlainStateThatJSONWouldAlterIsReplayed(t *testing.T) {
+	inVirtualCluster(t, 3, func(t *testing.T, c virtualCluster) {
+		machine := copycat.TypedMachine[[]string, string, string]{
+			Apply: func(s *[]string, word string, _ copycat.Commit) string {
+				*s = append(*s, word)
+				return (*s)[0]
+			},
+		}
+		first, err := machine.Subscribe(c.ctx(), c.node(0), &c.id)
+		c.expect(err, nil)
+		for range 5 {
+			c.expect(first.Send(c.ctx(), "\xff"), nil)
+		}
+		c.expect(<-first.Errors(), copycat.ErrCodec)
+		second, err := machine.Subscribe(c.ctx(), c.node(1), &c.id)
+		c.expect(err, nil)
+		if word, err := second.Propose(c.ctx(), "later"); word != "\xff" || err != nil {
+			t.Fatalf("the second copy has %q, %v", word, err)
+		}
+	})
+}
+
 func TestTypedCopiesStartFromTheCreatorsState(t *testing.T) {
 	type state struct {
 		Seed  int
