@@ -106,7 +106,7 @@ func load(dir string) (map[string]*types.Package, error) {
 		if i := slices.IndexFunc(p.Errors, func(e packages.Error) bool { return e.Kind != packages.TypeError }); i >= 0 {
 			return nil, p.Errors[i]
 		}
-		if !isPrivate(p.PkgPath, p.Module.Path) {
+		if p.Name != "main" && !isPrivate(p.PkgPath, p.Module.Path) { // no program can import a command
 			public[p.PkgPath] = p.Types
 		}
 	}

@@ -26,6 +26,7 @@ var released = map[string]string{
 		func (*Map[K, V]) Get() {}`,
 	"wal/wal.go":      "package wal; func Open() {}",
 	"internal/x/x.go": "package x; func Open() {}",
+	"demo/main.go":    "package main; func main() {}",
 }
 
 // write returns a directory with the released module, in which edits replace files. An empty edit deletes one.
@@ -56,6 +57,7 @@ func TestEngineAndAdditionsAreFree(t *testing.T) {
 		"raftgroup/api/api.go": "",
 		"wal/wal.go":           "package wal",
 		"internal/x/x.go":      "",
+		"demo/main.go":         "",
 	}))
 	if err != nil {
 		t.Error(err)
