@@ -19,8 +19,8 @@ func TestNamedSystemsAndScenariosRun(t *testing.T) {
 		"-scenario wan-costs -match restart":                                 2,
 		"-scenario wan-costs,wan-leaders -match restart":                     2,
 		"-scenario wan-tcp -match lost -systems copycat," + lastRelease:      2,
-		"-scenario wan-large":                                                4,
-		"-scenario wan-large -systems copycat,etcd," + lastRelease:           4,
+		"-scenario wan-large":                                                6,
+		"-scenario wan-large -systems copycat,etcd," + lastRelease:           6,
 		"-scenario check -systems copycat,nats":                              5,
 	} {
 		o, _, done := parse(strings.Fields("-rounds 1 "+line), t.Output())

@@ -57,7 +57,11 @@ func wanLarge() []preset {
 		p.onRequest, p.fixed = releaseEntrants(), true
 		return p
 	}
-	return []preset{row("a state of 300 MB", "state-300mb"), row("a state of 1 GB", "state-1gb")}
+	return []preset{
+		row("a state of 300 MB", "state-300mb"),
+		row("300 MB at 25 MiB/s, over channels", "state-channels"),
+		row("a state of 1 GB", "state-1gb"),
+	}
 }
 
 func wanLeaders() []preset {

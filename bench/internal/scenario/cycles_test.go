@@ -112,7 +112,7 @@ func TestCycleRefusesALeaderChange(t *testing.T) {
 
 func TestLargeStatesRunOnlyByName(t *testing.T) {
 	t.Parallel()
-	for only, want := range map[string]int{"": 0, "state-300mb": 1, "state-1gb": 1} {
+	for only, want := range map[string]int{"": 0, "state-300mb": 1, "state-channels": 1, "state-1gb": 1} {
 		o, large := wanOptions{only: only, system: system{name: ownSystem}}, 0
 		for _, c := range o.listed() {
 			if c.cost == largeState {

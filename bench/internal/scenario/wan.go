@@ -80,9 +80,10 @@ These show what a WAN costs, with one node in each data center:
 These run only if -case names them, with copycat or hashicorp. Each takes minutes, and up to
 12 GB of memory and 16 GB of disk. If a follower falls behind, the run fails: lower -ops.
 
-  state-300mb*  a state of 300 MB is overwritten at 15 MiB/s: WAN bytes over a whole cycle
-                of snapshots, peak disk space, and the restart of a distant site
-  state-1gb*    the same with 1 GB, at 20 MiB/s; in both, CopyCat runs a state machine
+  state-300mb*     a state of 300 MB is overwritten at 15 MiB/s: WAN bytes over a whole cycle
+                   of snapshots, peak disk space, and the restart of a distant site
+  state-1gb*       the same with 1 GB, at 20 MiB/s; in both, CopyCat runs a state machine
+  state-channels*  the same with 300 MB, at 25 MiB/s, and CopyCat uses channels
 
 With -regions there is one node in each named region. A client in the first alternates puts
 and linearizable gets in ten maps. CopyCat uses TLS and a cluster key, and runs two cases:

@@ -111,6 +111,7 @@ func wanCases() []wanCase {
 		{name: "overwrite", cost: overwrites, rtt: matrix, perCenter: 1, payload: 64 << 10, outstanding: 256, seconds: 56, warmup: 4},
 		{name: "subscribers", cost: overwrites, rtt: matrix, perCenter: 1, payload: 64 << 10, outstanding: 256, seconds: 56, warmup: 4, subscribers: 4},
 		{name: "state-300mb", cost: largeState, state: 300e6, machine: true, rtt: matrix, perCenter: 1, payload: largePayload, outstanding: largeWindow, ops: 240, seconds: compare.LargeTimeLimit},
+		{name: "state-channels", cost: largeState, state: 300e6, rtt: matrix, perCenter: 1, payload: largePayload, outstanding: largeWindow, ops: 400, seconds: compare.LargeTimeLimit},
 		{name: "state-1gb", cost: largeState, state: 1e9, machine: true, rtt: matrix, perCenter: 1, payload: largePayload, outstanding: largeWindow, ops: 320, seconds: compare.LargeTimeLimit},
 		{name: "idle", cost: idleTraffic, rtt: matrix, perCenter: 1, payload: wanDefaultPayload, outstanding: 1, seconds: 60, warmup: compare.IdleWarmup},
 		{name: "far-leader", cost: farLeader, rtt: lopsided, perCenter: 1, payload: wanDefaultPayload, outstanding: 100, ops: 20, seconds: 5, warmup: 30},

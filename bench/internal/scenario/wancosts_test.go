@@ -109,7 +109,7 @@ func TestCasesOnHosts(t *testing.T) {
 			skipped = append(skipped, c.name)
 		}
 	}
-	const want = "lossy killed-far cut-off link-cut one-way site-loss overwrite subscribers state-300mb state-1gb idle import import-full"
+	const want = "lossy killed-far cut-off link-cut one-way site-loss overwrite subscribers state-300mb state-channels state-1gb idle import import-full"
 	if got := strings.Join(slices.Compact(skipped), " "); got != want {
 		t.Errorf("skipped %s, want %s", got, want)
 	}
