@@ -28,9 +28,8 @@ func (s *State) AnnouncedAsShared() SharedSnapshot {
 // MayBeOptional reports whether a new snapshot of a size frees too little for replicas that hold shared and the
 // log after it. Options that ask for a shorter log than the default rule that out.
 func (s *State) MayBeOptional(size int64, shared SharedSnapshot) bool {
-	wantsShortLog := s.Options.SnapshotEntries < defaults.SnapshotEntries || s.Options.SnapshotBytes < defaults.SnapshotBytes
 	disputed := s.IsSnapshotDisputed() || len(s.Digests.Suspects()) > 0
-	if wantsShortLog || disputed || s.IsRotationPending() {
+	if s.wantsShortLog() || disputed || s.IsRotationPending() {
 		return false
 	}
 	shrunk := size < max(shared.Size, s.Announced.Ref.Size)/4*3

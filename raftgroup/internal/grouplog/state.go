@@ -317,10 +317,11 @@ const maxLogBehind = 1 << 30
 // What is not a commit fills the log too: subscriptions that come and go
 // without proposing anything would otherwise have it grow for good.
 //
-// A snapshot larger than SnapshotBytes waits until the log behind it has half of its size, or
-// maxLogBehind: the next one writes and sends all of the state again, and may hold up its
-// maker for that long. The default count of commits or entries also waits for a log of twice
-// the snapshot's size, up to the default SnapshotBytes. Any other count is the user's choice.
+// SnapshotBytes waits until the log has half of the last snapshot's size, or maxLogBehind: the next
+// one writes and sends all of the state again, and may hold up its maker for that long. Any count
+// of commits or entries waits likewise for a snapshot above the default SnapshotBytes. The default
+// count also waits for a log of twice the snapshot's size, up to the default SnapshotBytes.
+// The counts ignore the group's own SnapshotBytes, or raising it would bring snapshots sooner.
 func (s *State) SnapshotDue() bool {
 	return s.IsSnapshotDisputed() || s.IsRotationPending() || s.isLogLong(1)
 }
@@ -336,14 +337,16 @@ func (s *State) isLogLong(factor uint64) bool {
 	entries, bytes := (s.Index-s.Announced.Ref.Index)/factor, (s.bytes-s.Announced.bytes)/factor
 	commits, logged := (s.Commits-s.Announced.Ref.Commits)/factor, s.logged()/factor
 	size := uint64(s.Announced.Ref.Size)
-	if size > s.Options.SnapshotBytes && logged < min(size/2, maxLogBehind) {
+	isShortForSize := logged < min(size/2, maxLogBehind)
+	if size > defaults.SnapshotBytes && isShortForSize {
 		return false
 	}
+	manyBytes := bytes >= s.Options.SnapshotBytes && !isShortForSize
 	if s.Options.SnapshotEntries == defaults.SnapshotEntries && logged < min(2*size, defaults.SnapshotBytes) {
-		return bytes >= s.Options.SnapshotBytes
+		return manyBytes
 	}
-	return commits >= s.Options.SnapshotEntries || bytes >= s.Options.SnapshotBytes || logged-bytes >= max(s.Options.SnapshotBytes, maxLogBehind) ||
-		entries >= max(2*min(s.Options.SnapshotEntries, 1<<62), minLogDue)
+	manyEntries := commits >= s.Options.SnapshotEntries || entries >= max(2*min(s.Options.SnapshotEntries, 1<<62), minLogDue)
+	return manyBytes || manyEntries || logged-bytes >= max(s.Options.SnapshotBytes, maxLogBehind)
 }
 
 // SmallState is the size up to which the defaults suit a state, and no limit grows with it.
@@ -353,15 +356,20 @@ const SmallState = 32 << 20
 const maxPostponedLog = maxLogBehind / 2
 
 // MayPostponeSnapshot reports whether a busy group should go on without a snapshot of a large state, of size bytes,
-// because that would free less than twice what it writes. Explicit options rule that out, and so does a snapshot
-// that is due for another reason than the log's length.
+// because that would free less than twice what it writes, or less than SnapshotBytes before one is due.
+// Options below the defaults rule that out, and so does a snapshot that is due for another reason than the log's length.
 func (s *State) MayPostponeSnapshot(size int64) bool {
-	byDefault := s.Options.SnapshotEntries == defaults.SnapshotEntries && s.Options.SnapshotBytes == defaults.SnapshotBytes
 	urgent := s.IsSnapshotDisputed() || s.IsRotationPending()
-	if !byDefault || urgent || size < SmallState {
+	if s.wantsShortLog() || urgent || size < SmallState {
 		return false
 	}
-	return s.StoredBytes()-size < min(2*size, maxPostponedLog)
+	freed := s.StoredBytes() - size
+	return freed < min(2*size, maxPostponedLog) || uint64(freed) < s.Options.SnapshotBytes && !s.SnapshotDue()
+}
+
+// wantsShortLog reports whether the options ask for snapshots sooner than the defaults do.
+func (s *State) wantsShortLog() bool {
+	return s.Options.SnapshotEntries < defaults.SnapshotEntries || s.Options.SnapshotBytes < defaults.SnapshotBytes
 }
 
 // defaults tells which options the user has left alone: stored options do not say so.
@@ -371,11 +379,13 @@ var defaults = Options{}.WithDefaults()
 const replayEntries, replayCommits = 1024, 4096
 
 // IsReplayCostly reports whether a state of a size should have a snapshot before one is due, because new
-// subscribers would replay a log that is long, and larger than the state. Explicit options rule that out.
+// subscribers would replay a log that is long, and larger than the state. An explicit count, or SnapshotBytes above
+// the default, rules that out.
 func (s *State) IsReplayCostly(size int64) bool {
 	last := s.Announced.Ref
-	return s.Options.SnapshotEntries == defaults.SnapshotEntries && s.Options.SnapshotBytes == defaults.SnapshotBytes &&
-		(s.Index-last.Index >= replayEntries || s.Commits-last.Commits >= replayCommits) && int64(s.logged()) >= size
+	adapts := s.Options.SnapshotEntries == defaults.SnapshotEntries && s.Options.SnapshotBytes <= defaults.SnapshotBytes
+	isLong := s.Index-last.Index >= replayEntries || s.Commits-last.Commits >= replayCommits
+	return adapts && isLong && int64(s.logged()) >= size
 }
 
 // logged estimates the log after the last snapshot, with the length of each change: they may be empty.

@@ -75,7 +75,7 @@ func TestSnapshotDueByItsSize(t *testing.T) {
 	}
 }
 
-// Only the default options adapt to the state's size.
+// An explicit count holds, and a larger SnapshotBytes allows a longer replay.
 func TestExplicitSnapshotOptionsHold(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -90,7 +90,7 @@ func TestExplicitSnapshotOptionsHold(t *testing.T) {
 		{Options{SnapshotEntries: 50_000}, 100, 49_999, false, false},
 		{Options{SnapshotEntries: 50_000}, 50 << 20, 50_000, true, false},
 		{Options{SnapshotBytes: 1 << 30}, 100, 49_999, false, false},
-		{Options{SnapshotBytes: 1 << 20}, 1 << 20, 104_858, true, false},
+		{Options{SnapshotBytes: 1 << 20}, 1 << 20, 104_858, true, true},
 	} {
 		s := newTestState()
 		s.Options, s.Announced = c.options.WithDefaults(), Announcement{Ref: SnapshotRef{Size: c.size}}
@@ -165,7 +165,7 @@ func TestLateMakerDoesNotEndTheNextRequest(t *testing.T) {
 	}
 }
 
-func TestOnlyALargeStateWithDefaultsPostponesSnapshots(t *testing.T) {
+func TestLargeStatePostponesSnapshotsUnlessOptionsWantAShortLog(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		options          Options
@@ -180,6 +180,9 @@ func TestOnlyALargeStateWithDefaultsPostponesSnapshots(t *testing.T) {
 		{Options{}, 200, 1, 50, false}, // after a purge
 		{Options{SnapshotEntries: 50_000}, 100, 100, 100, false},
 		{Options{SnapshotBytes: 32 << 20}, 100, 100, 100, false},
+		{Options{SnapshotEntries: 1 << 40}, 100, 199, 100, true},
+		{Options{SnapshotBytes: 1 << 30}, 300, 1023, 300, true},
+		{Options{SnapshotBytes: 1 << 30}, 300, 1024, 300, false},
 	} {
 		s := newTestState()
 		s.Options = c.options.WithDefaults()
@@ -187,6 +190,41 @@ func TestOnlyALargeStateWithDefaultsPostponesSnapshots(t *testing.T) {
 		s.bytes = uint64(c.log << 20)
 		if got := s.MayPostponeSnapshot(c.state << 20); got != c.postponed {
 			t.Errorf("%+v: postponed is %t", c, got)
+		}
+	}
+}
+
+func TestLargerSnapshotBytesNeverBringsASnapshotSooner(t *testing.T) {
+	t.Parallel()
+	sizes := []uint64{1 << 10, 1 << 20, 32 << 20, 50 << 20, 64 << 20, 65 << 20, 300 << 20, 512 << 20, 1 << 30, 10 << 30}
+	for _, entries := range []uint64{1000, defaults.SnapshotEntries, 1 << 40} {
+		for _, commits := range []uint64{1, 5000, 200_000} {
+			for _, size := range sizes {
+				for _, log := range sizes {
+					s := newTestState()
+					s.Announced.Ref.Size, s.Index, s.Commits, s.bytes = int64(size), commits, commits, log
+					s.Options.SnapshotEntries = entries
+					checkLargerLimitsWaitLonger(t, s, sizes)
+				}
+			}
+		}
+	}
+}
+
+func checkLargerLimitsWaitLonger(t *testing.T, s *State, limits []uint64) {
+	t.Helper()
+	size := s.Announced.Ref.Size
+	for rule, asks := range map[string]func() bool{
+		"due":           s.SnapshotDue,
+		"costly":        func() bool { return s.IsReplayCostly(size) },
+		"not postponed": func() bool { return !s.MayPostponeSnapshot(size) },
+	} {
+		asked := true
+		for _, limit := range limits {
+			if s.Options.SnapshotBytes = limit; asks() && !asked {
+				t.Fatalf("a state of %d bytes, %d commits of %d bytes: %s only from %+v on", size, s.Commits, s.bytes, rule, s.Options)
+			}
+			asked = asks()
 		}
 	}
 }

@@ -104,7 +104,7 @@ func (ss *sessions) deliveryLag(session, applied uint64) (entries uint64, ok boo
 // while the next snapshot has room several times over.
 func (d *leaderDuties) awaitsTransfers(g *Replica) bool {
 	newest := g.state.Announced.Ref
-	if d.requests.IsWanted() || uint64(newest.Size) <= g.state.Options.SnapshotBytes {
+	if d.requests.IsWanted() || uint64(newest.Size) <= min(g.state.Options.SnapshotBytes, api.Options{}.WithDefaults().SnapshotBytes) {
 		return false
 	}
 	others := slices.DeleteFunc(hostenv.NodesOf(g.state.Members), func(n id.Node) bool { return n == g.host.Node })
