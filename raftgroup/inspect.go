@@ -31,6 +31,9 @@ type ReplicaRecord struct {
 	Quarantine *api.Quarantine
 }
 
+// OutlineEntry is the wal.Options.Outline of a host's log. With it, replicas replay large batches without reading them again.
+func OutlineEntry(typ raftpb.EntryType, data []byte) []byte { return grouplog.Outline(typ, data) }
+
 // DecodeReplica reads the metadata of a group in the log store.
 func DecodeReplica(meta []byte) (ReplicaRecord, error) {
 	m, genesis, err := wire.DecodeReplica(meta)

@@ -24,6 +24,8 @@ type group struct {
 	suspect *Suspect
 	cache   entryCache
 
+	outlines []Outline // from recovery until TakeOutlines
+
 	// partial says, during recovery, that the frame at base is still to come.
 	partial bool
 	// epoch is, during recovery, the number of losses that this group is

@@ -36,6 +36,8 @@ type recovery struct {
 
 	disk diskWatch
 
+	outlined int64 // bytes of all groups' outlines
+
 	buf  []byte // of the last scan, for the next one
 	tail tailBatch
 }

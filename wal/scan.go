@@ -232,7 +232,9 @@ func (r *recovery) frame(sc *scan, f *frameAt) {
 	}
 	if err := l.index.applyLocked(g, &c, sc.seg); err != nil {
 		r.suspect(g, err.Error(), name, f.off)
+		return
 	}
+	r.outline(g, &c, f)
 }
 
 // groupOf finds the group of a frame and checks that no frame of it is

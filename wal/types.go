@@ -56,6 +56,9 @@ type Options struct {
 	// NoSweep leaves in the cold store what an earlier life has not deleted, so that it is not opened for
 	// that: for a tool that writes a little and closes the log.
 	NoSweep bool
+	// Outline, if set, returns a short form of an entry, or nil, and keeps nothing of data. Open calls it for the entries
+	// that it reads anyway, and keeps up to CacheBytes of the results for [Log.TakeOutlines].
+	Outline func(typ raftpb.EntryType, data []byte) []byte
 	// Syncs, if set, is told how long each batch took to write and sync. It must not block.
 	Syncs interface{ Observe(time.Duration) }
 	// Entropy gives the log its identity, once. Nil: crypto/rand.

@@ -24,6 +24,7 @@ type LogStore interface {
 	EntriesOnce(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error)
 	CachedEntries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error)
 	ReadEnd(group, lo, maxBytes uint64, maxReads int) uint64
+	TakeOutlines(group uint64) []wal.Outline
 	Term(group, index uint64) (uint64, error)
 	FirstIndex(group uint64) (uint64, error)
 	LastIndex(group uint64) (uint64, error)

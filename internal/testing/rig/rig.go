@@ -112,7 +112,7 @@ func (n *Node) Start() {
 	n.Incarnation++
 	logger := c.Logger().With("node", n.DataCenter)
 	var err error
-	n.Log, err = wal.Open(wal.Options{FS: n.FS, Dir: "wal", SegmentSize: 4 << 20, FirstSegmentSize: c.FirstSegmentSize, BallastBytes: c.BallastBytes, Cold: n.Cold, Entropy: entropy(c.Seed, n.ID), Logger: logger})
+	n.Log, err = wal.Open(wal.Options{FS: n.FS, Dir: "wal", SegmentSize: 4 << 20, FirstSegmentSize: c.FirstSegmentSize, BallastBytes: c.BallastBytes, Cold: n.Cold, Entropy: entropy(c.Seed, n.ID), Logger: logger, Outline: raftgroup.OutlineEntry})
 	if err != nil {
 		c.T.Fatalf("seed %d: open log: %v", c.Seed, err)
 	}

@@ -80,7 +80,7 @@ func (n *node) start() error {
 	var err error
 	n.log, err = wal.Open(wal.Options{
 		FS: n.disk(), Dir: "wal", SegmentSize: segmentSize, HotBytes: 4 * segmentSize, ReserveBytes: 1 << 20, CacheBytes: n.s.cacheBytes(),
-		Cold: n.cold, Entropy: n.s.random(n, 1), Logger: n.logger(),
+		Cold: n.cold, Entropy: n.s.random(n, 1), Logger: n.logger(), Outline: raftgroup.OutlineEntry,
 	})
 	if err != nil {
 		return fmt.Errorf("node %d: %w", n.number, err)

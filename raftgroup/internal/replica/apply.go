@@ -27,6 +27,7 @@ type recordWaiter struct {
 func (g *Replica) apply(m *raftpb.Message) {
 	holdNext(g)
 	for _, e := range m.GetEntries() {
+		e = g.store.replay.expand(e)
 		o, err := g.state.Apply(e)
 		if err != nil {
 			g.fail(err)
@@ -44,6 +45,7 @@ func (g *Replica) apply(m *raftpb.Message) {
 			return
 		}
 	}
+	g.store.replay = g.store.replay.after(g.state.Index)
 	g.cursor.publish(g.state.Index)
 	g.reads.answerConfirmations(g)
 	g.sessions.tellSubscriptions(g, m.GetEntries())

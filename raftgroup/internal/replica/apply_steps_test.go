@@ -115,19 +115,62 @@ func comeBack(t *testing.T, voters, entries int, now api.Clock) (StageHost, *cou
 	if err != nil {
 		t.Fatal(err)
 	}
+	log := &countedLog{Log: store}
+	log.leave(t, 1, voters, entries)
+	log.leave(t, 2, 1, 0)
+	return hostOn(t, log, now), log
+}
+
+func hostOn(t *testing.T, log *countedLog, now api.Clock) StageHost {
+	t.Helper()
 	snaps, err := snapshot.OpenStore(snapshot.Options{FS: memfs.New(), Dir: "snapshots"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := &countedLog{Log: store}
-	log.leave(t, 1, voters, entries)
-	log.leave(t, 2, 1, 0)
 	h := &fetchingHost{Tasks: api.GoTasks{}}
 	h.StageHost, err = NewStageHost(hostenv.Config{Node: fixture.NodeN(1), Incarnation: 2, Log: log, Snapshots: snaps, Network: fixture.Alone{}, Directory: fixture.Alone{}, Clock: now, Tasks: h, ElectionTicks: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return h, log
+	return h
+}
+
+func TestReplayDoesNotReadLargeBatchesAgain(t *testing.T) {
+	t.Parallel()
+	const entries = 20
+	for name, c := range map[string]struct {
+		cacheBytes int64
+		maxRead    int // entries
+	}{"all have outlines": {0, 0}, "half of the outlines fit": {1100, entries / 2}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			opts := wal.Options{FS: memfs.New(), Dir: "wal", Outline: grouplog.Outline, CacheBytes: c.cacheBytes}
+			open := func() *countedLog {
+				store, err := wal.Open(opts)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return &countedLog{Log: store}
+			}
+			log := open()
+			log.leave(t, 1, 3, entries)
+			if err := log.Close(); err != nil {
+				t.Fatal(err)
+			}
+			log = open()
+			defer log.Close()
+			h := hostOn(t, log, fixture.FixedClock{})
+			for h.Step() {
+			}
+			g, _ := h.Replica(id.Structure{1})
+			if g.state.Index != entries || g.tail.Bytes() < entries*maxBatchBytes || g.store.replay != nil {
+				t.Errorf("applied %d entries of %d bytes, and kept %v", g.state.Index, g.tail.Bytes(), g.store.replay)
+			}
+			if read := log.read / maxBatchBytes; read > c.maxRead {
+				t.Errorf("%d entries were read, want at most %d", read, c.maxRead)
+			}
+		})
+	}
 }
 
 // TestOthersGoOnWhileOneCatchesUp: a node comes back, and one of its groups has a large log

@@ -35,6 +35,9 @@ func (l raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 		return l.g.entriesToSend(lo, hi)
 	}
 	entries, err := l.g.fetched.Read(logfetch.Request{First: lo, End: hi}, maxSize)
+	if err == nil && len(entries) == 0 { // not first: a piece that was fetched for a gap would be read in vain
+		entries = l.replay.entries(lo, hi)
+	}
 	if err == nil && len(entries) == 0 && !l.readyMayWait {
 		entries, err = l.ReadEntries(lo, hi, maxSize)
 	}

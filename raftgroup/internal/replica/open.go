@@ -136,6 +136,7 @@ func (g *Replica) startRaft(st wal.GroupState) (err error) {
 	}
 	g.hardState, g.lastIndex, g.store.history = hard, st.LastIndex, history.Load(g.host.Log, g.localID, g.record.History, st)
 	g.store.hard, g.store.conf = hard, g.state.Conf
+	g.store.replay = newReplay(g.host.Log.TakeOutlines(g.localID), g.state.Index)
 	if g.snaps.Held().Index != 0 {
 		g.files.SetNamed(g.snaps.Held(), g.snaps.Previous())
 		g.offerSnapshot(g.snaps.Held(), g.state)

@@ -30,6 +30,7 @@ type groupStorage struct {
 	trim     trimState // owned by the step
 	released uint64    // see releaseCache; owned by the step
 	sends    sendReads
+	replay   *replay
 	// readyMayWait is set while Raft makes a Ready that may leave committed entries to a fetch. Owned by the step.
 	readyMayWait bool
 

@@ -59,6 +59,7 @@ func (s *Stores) Open(opt wal.Options) error {
 		return fail(err)
 	}
 	opt.FirstSegmentSize, opt.BallastBytes, opt.Snapshots = firstSegmentBytes, ballastBytes, snapshotSizer{s}
+	opt.Outline = raftgroup.OutlineEntry
 	s.Log, err = wal.OpenExpecting(opt, expected)
 	if errors.Is(err, wal.ErrNewerFormat) {
 		err = fmt.Errorf("%w: %w", raftgroup.ErrNewerFormat, err)
