@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -221,6 +222,8 @@ func (c *Consumer) Snapshot() []byte {
 	b := append(make([]byte, 0, size), head...)
 	for len(b) < cap(b) {
 		b = append(b, c.load.template[:min(len(c.load.template), cap(b)-len(b))]...)
+		// Go cannot preempt a copy. The collector would spin on the second core until the loop ends, which stalls the node.
+		runtime.Gosched()
 	}
 	return b
 }
