@@ -116,6 +116,9 @@
 // is written again and synced before anything relies on it, and a fresh
 // segment is started, whose head puts on record where the old one ends.
 //
+// While it verifies the entries, recovery keeps outlines for their owner (outline.go). It reads
+// large entries from a fast disk past the page cache (bypass.go).
+//
 // A read that the disk refuses is waited for (patience.go), and a last segment that is shorter than
 // what was written into it is a loss, not a tear.
 //

@@ -16,6 +16,8 @@ const (
 	// spanGap is how many bytes of other groups are read along rather than
 	// paying for another read.
 	spanGap = 16 << 10
+	// maxDenseSpan bounds a read that needs no scratch buffer.
+	maxDenseSpan = 2 << 20
 )
 
 var scratchPool = sync.Pool{New: func() any { b := make([]byte, scratchSize); return &b }}
@@ -232,13 +234,9 @@ func placeSize(p place) int {
 }
 
 // readHot reads the planned places: neighbours in one read, the data of all
-// of them into one slab, by way of a scratch buffer if something lies between them.
+// of them into one slab, by way of a scratch buffer if much lies between them.
 func (l *Log) readHot(number uint64, p *readPlan, once bool) ([]*raftpb.Entry, error) {
-	total := 0
-	for _, pl := range p.places {
-		total += int(pl.size)
-	}
-	slab := make([]byte, total)
+	slab := make([]byte, p.slabSize())
 	slots := make([]entrySlot, len(p.places))
 	dst := make([]*raftpb.Entry, 0, len(p.places)+len(p.cached))
 	scratch := scratchPool.Get().(*[]byte)
@@ -246,14 +244,14 @@ func (l *Log) readHot(number uint64, p *readPlan, once bool) ([]*raftpb.Entry, e
 	for i := 0; i < len(p.places); {
 		n, size := p.span(i)
 		from := int64(p.places[i].off)
-		end := int64(p.places[i+n-1].off) + int64(p.places[i+n-1].size)
-		b := slab[:size]
-		direct := end-from == size
-		if !direct {
-			b = (*scratch)[:end-from]
+		b, length := *scratch, p.length(i, n)
+		direct := isDense(length, size)
+		if direct {
+			b = slab
 		}
+		b = b[:length]
 		var file io.ReaderAt = p.segments[i].file
-		if once {
+		if once || p.segments[i].uncached {
 			file = vfs.Uncached(p.segments[i].file)
 		}
 		if _, err := file.ReadAt(b, from); err != nil && n > 1 {
@@ -263,7 +261,7 @@ func (l *Log) readHot(number uint64, p *readPlan, once bool) ([]*raftpb.Entry, e
 			return nil, p.damage(number, i, "cannot read", err)
 		}
 		if direct {
-			slab = slab[size:]
+			slab = slab[length:]
 		}
 		for ; n > 0; n-- {
 			pl := p.places[i]
@@ -286,7 +284,7 @@ func (l *Log) readHot(number uint64, p *readPlan, once bool) ([]*raftpb.Entry, e
 }
 
 // span returns how many places from i on are read at once, and how many bytes they have.
-// Those with something between them fit into a scratch buffer.
+// Unless they are dense, they fit into a scratch buffer.
 func (p *readPlan) span(i int) (n int, size int64) {
 	n = 1
 	first := p.places[i]
@@ -294,8 +292,10 @@ func (p *readPlan) span(i int) (n int, size int64) {
 	end := first.off + first.size
 	for i+n < len(p.places) && !p.apart {
 		next := p.places[i+n]
-		if next.seg != first.seg || next.off < end || next.off-end > spanGap ||
-			uint64(next.off)+uint64(next.size)-uint64(first.off) > scratchSize {
+		isNear := next.seg == first.seg && next.off >= end && next.off-end <= spanGap
+		length := p.length(i, n+1)
+		fits := length <= scratchSize || length <= maxDenseSpan && isDense(length, size+int64(next.size))
+		if !isNear || !fits {
 			break
 		}
 		end = next.off + next.size
@@ -303,6 +303,27 @@ func (p *readPlan) span(i int) (n int, size int64) {
 		n++
 	}
 	return n, size
+}
+
+// length returns the bytes from the start of place i to the end of the nth place from there.
+func (p *readPlan) length(i, n int) int64 {
+	last := p.places[i+n-1]
+	return int64(last.off) + int64(last.size) - int64(p.places[i].off)
+}
+
+// isDense reports whether so little lies between the records of a span that it may stay in memory with them.
+func isDense(length, records int64) bool { return length-records <= records/8 }
+
+// slabSize is the memory that the entries of all places keep.
+func (p *readPlan) slabSize() (total int64) {
+	for i := 0; i < len(p.places); {
+		n, size := p.span(i)
+		if length := p.length(i, n); isDense(length, size) {
+			size = length
+		}
+		i, total = i+n, total+size
+	}
+	return total
 }
 
 func (p *readPlan) damage(number uint64, i int, reason string, err error) error {

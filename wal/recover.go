@@ -34,7 +34,8 @@ type recovery struct {
 	unknownGroup bool
 	lacksFormat  bool // the FORMAT file must be written
 
-	disk diskWatch
+	disk   diskWatch
+	bypass cacheBypass
 
 	outlined int64 // bytes of all groups' outlines
 
@@ -102,6 +103,7 @@ func (r *recovery) run(numbers []uint64) error {
 		if i+1 < len(numbers) && numbers[i+1] == s.number+1 && heads[i+1].ok {
 			end = int64(heads[i+1].prevEnd)
 		}
+		s.uncached = i > 0 && r.bypass.suits(l.index.order[i-1])
 		r.segment(s, heads[i], end, i == 0, i == len(numbers)-1)
 	}
 	if len(l.index.groups) == 0 && !slices.ContainsFunc(heads, func(h headOf) bool { return h.ok }) { // nothing was readable of a log of a few pages

@@ -7,6 +7,9 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"time"
+
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // batches reads the batches from off on and returns where they end.
@@ -317,7 +320,7 @@ func (sc *scan) read(b []byte, off int64) {
 		clear(b) // recovery fails
 		return
 	}
-	if n, err := sc.seg.file.ReadAt(b, off); err == nil || (err == io.EOF && n == len(b)) {
+	if n, err := sc.readAt(b, off); err == nil || (err == io.EOF && n == len(b)) {
 		return
 	}
 	clear(b)
@@ -333,4 +336,16 @@ func (sc *scan) read(b []byte, off int64) {
 		}
 		b, off = b[n:], off+n
 	}
+}
+
+// readAt reads the segment, and measures the disk while it bypasses the page cache.
+func (sc *scan) readAt(b []byte, off int64) (int, error) {
+	bypass := &sc.recovery.bypass
+	if sc.seg.uncached = sc.seg.uncached && bypass.isDiskFast(); !sc.seg.uncached {
+		return sc.seg.file.ReadAt(b, off)
+	}
+	began := time.Now()
+	n, err := vfs.Uncached(sc.seg.file).ReadAt(b, off)
+	bypass.bytes, bypass.took = bypass.bytes+int64(n), bypass.took+time.Since(began)
+	return n, err
 }

@@ -39,6 +39,8 @@ type segment struct {
 	refusedAt time.Time
 
 	refs atomic.Int32 // one for the log itself, one for each read under way
+
+	uncached bool // recovery has read it past the page cache, and so do later reads
 }
 
 func (s *segment) acquire() { s.refs.Add(1) }
