@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 type Reader struct {
 	group   uint64
 	file    vfs.File
-	chunks  io.ReaderAt // file, perhaps uncached
+	ahead   io.Reader // the rest of file, past the page cache; nil: file is read
 	stream  *stream
 	trailer trailer
 	ref     Ref
@@ -64,11 +65,26 @@ func (r *Reader) Head() Head { return r.stream.head }
 // says. If the file is damaged Read fails before or after as many.
 func (r *Reader) UserSize() int64 { return int64(r.trailer.userBytes) }
 
-// BypassCache keeps a large file out of the page cache, which is slower and disturbs commits less.
+// uncachedPiece is how much a Reader reads at once past the page cache, where the kernel does not read ahead.
+const uncachedPiece = 1 << 20
+
+// BypassCache keeps a large file out of the page cache. That takes less CPU time, but each read waits for the disk.
 func (r *Reader) BypassCache() {
-	if r.stream.size >= uncachedFrom {
-		r.chunks = vfs.Uncached(r.file)
+	if st := r.stream; st.size >= uncachedFrom {
+		r.ahead = bufio.NewReaderSize(io.NewSectionReader(vfs.Uncached(r.file), st.pos, st.size-st.pos), uncachedPiece)
 	}
+}
+
+// readPiece fills piece from the stream's position.
+func (r *Reader) readPiece(piece []byte) error {
+	if r.ahead == nil {
+		return readFull(r.file, piece, r.stream.pos)
+	}
+	_, err := io.ReadFull(r.ahead, piece)
+	if errors.Is(err, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return err
 }
 
 // Read gives the user's bytes, each only after its chunk has checked, and
@@ -104,7 +120,7 @@ func (r *Reader) readChunk() error {
 			r.buf = make([]byte, max(st.need, int(min(st.room(), maxChunk))))
 		}
 		piece := r.buf[:st.need]
-		if err := readFull(r.chunks, piece, st.pos); err != nil {
+		if err := r.readPiece(piece); err != nil {
 			return st.readErr(err)
 		}
 		user, err := st.next(piece)

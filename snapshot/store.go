@@ -265,7 +265,7 @@ func (s *Store) openFile(file string) (_ *Reader, err error) {
 	if err != nil {
 		return nil, &DamageError{File: file, Offset: size - trailerLen, What: err.Error()}
 	}
-	return &Reader{file: f, chunks: f, stream: st, trailer: t, ref: refOf(st.head, size, t.sum)}, nil
+	return &Reader{file: f, stream: st, trailer: t, ref: refOf(st.head, size, t.sum)}, nil
 }
 
 // readFull reads len(p) bytes at off. A file that ends before is

@@ -28,7 +28,7 @@ func cachedBytes(t *testing.T, name string, size int64) int64 {
 	return int64(bytes.Count(pages, []byte{1}) * os.Getpagesize())
 }
 
-// A large snapshot that is made, sent and received is whole, and does not fill the page cache.
+// A large snapshot that is made, sent, received and loaded is whole, and does not fill the page cache.
 func TestLargeSnapshotIsNotCached(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -53,6 +53,15 @@ func TestLargeSnapshotIsNotCached(t *testing.T) {
 		if n := cachedBytes(t, s.snapPath(group, ref), ref.Size); n > ref.Size/4 {
 			t.Errorf("%d of the %s %d bytes are cached", n, whose, ref.Size)
 		}
+	}
+	loaded, err := s.Open(2, ref)
+	must(t, err)
+	defer loaded.Close()
+	loaded.BypassCache()
+	_, err = io.Copy(io.Discard, loaded)
+	must(t, err)
+	if n := cachedBytes(t, s.snapPath(2, ref), ref.Size); n > ref.Size/4 {
+		t.Errorf("%d of %d bytes are cached after a load", n, ref.Size)
 	}
 	must(t, s.Verify(2, ref))
 }

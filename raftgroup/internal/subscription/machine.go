@@ -401,6 +401,7 @@ func (m *machine) load(r *rendezvous, delivered uint64) error {
 		m.jumped(at.State)
 		return nil
 	}
+	at.Reader.BypassCache()
 	plain, size, err := snapshots{m.link}.plaintext(at)
 	if err != nil {
 		return failLoad(g, at, err)

@@ -61,6 +61,7 @@ const loadPiece = 1 << 20
 
 // readSnapshot reads a whole snapshot, and has it checked to its end. ErrClosed: the host shuts down.
 func (s snapshots) readSnapshot(at *LoadPoint) ([]byte, error) {
+	at.Reader.BypassCache()
 	r, size, err := s.plaintext(at)
 	if err != nil {
 		return nil, err
