@@ -122,10 +122,11 @@ func TestCatchUpFromASlowDiskDelaysNoWrite(t *testing.T) {
 		name                           string
 		structures, changes, size, gap int
 		within                         time.Duration
+		leastReads                     int
 	}{
-		{"large changes", 1, 800, 160 << 10, 0, 1500 * time.Millisecond},
-		{"small scattered changes", 1, 12000, 100, 17 << 10, 2200 * time.Millisecond},
-		{"many structures", 48, 16, 160 << 10, 0, 1700 * time.Millisecond},
+		{"large changes", 1, 800, 160 << 10, 0, 1500 * time.Millisecond, 125}, // a read takes up to 1 MiB
+		{"small scattered changes", 1, 12000, 100, 17 << 10, 2200 * time.Millisecond, 500},
+		{"many structures", 48, 16, 160 << 10, 0, 1700 * time.Millisecond, 500},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			withLongLogs(t, c.structures, func(l *longLogs) {
@@ -137,7 +138,7 @@ func TestCatchUpFromASlowDiskDelaysNoWrite(t *testing.T) {
 					l.start(2)
 					l.awaitCommits(2, c.changes, c.within)
 				})
-				if reads := volume.Reads.Load(); reads < 500 {
+				if reads := volume.Reads.Load(); int(reads) < c.leastReads {
 					l.t.Errorf("the leader has made only %d reads", reads)
 				}
 			})
