@@ -45,6 +45,15 @@ func (h Handle) handle() Handle { return h }
 // NewHandle returns a handle of n. ring may be nil.
 func NewHandle(n *Node, ring *api.Keyring) Handle { return Handle{n: n, ring: ring} }
 
+// HandleOf returns the Handle of a copycat.Subscription. Any other subscription has the zero Handle, as a mock's does.
+// The result is a pointer, so that passing it to this package's functions allocates nothing.
+func HandleOf(subscription any) *Handle {
+	if h, ok := subscription.(handled); ok {
+		return new(h.handle())
+	}
+	return &Handle{}
+}
+
 // Of returns the node behind a copycat.CopyCat. For a wrapper or a mock the error is errors.ErrUnsupported.
 func Of(cc interface{ Shutdown() }) (*Node, error) {
 	if h, ok := cc.(handled); ok {

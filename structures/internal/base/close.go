@@ -14,16 +14,9 @@ import (
 // need not end in that time, because Unsubscribe settles every proposal that it finds.
 const submitWait = time.Second
 
-func (h *handle) promises() *node.Promises {
-	if sub, ok := h.sub.(*copycat.Subscription); ok {
-		return node.PromisesOf(sub)
-	}
-	return nil
-}
-
 // Promise announces work that continues in the background. Close, and the node's Shutdown and Leave, let it commit
 // first. The caller must call end exactly once.
-func (h *handle) Promise() (end func()) { return h.promises().Add(h.sub) }
+func (h *handle) Promise() (end func()) { return node.PromisesOf(h.node).Add(h.sub) }
 
 // Finish runs promised work in the background, also if ctx has ended. The work must end when the handle stops.
 func (h *handle) Finish(ctx context.Context, work func(context.Context)) {
@@ -38,7 +31,7 @@ func (h *handle) Finish(ctx context.Context, work func(context.Context)) {
 // no quorum, that continues in the background. The replica has stopped when Close returns, or within submitWait
 // if promised work is left. Close may be called again.
 func (h *handle) Close(ctx context.Context) error {
-	promised, end := h.promises().Of(h.sub), h.Promise()
+	promised, end := node.PromisesOf(h.node).Of(h.sub), h.Promise()
 	if len(promised) == 0 {
 		return h.Wrap("close", h.unsubscribe(ctx, end))
 	}

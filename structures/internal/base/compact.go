@@ -2,7 +2,6 @@ package base
 
 import (
 	"context"
-	"errors"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/node"
@@ -36,11 +35,7 @@ func (h *handle) DropCopiesThrough(ctx context.Context, revision uint64) error {
 }
 
 func (h *handle) dropOlderCopies(ctx context.Context, goals node.SnapshotGoals) (node.SnapshotGoals, error) {
-	sub, ok := h.sub.(*copycat.Subscription)
-	if !ok {
-		return nil, errors.ErrUnsupported
-	}
 	ctx, stop := h.Guard(ctx)
 	defer stop()
-	return node.DropOlderCopies(ctx, sub, copycat.NamedID(h.name), h.name, goals)
+	return node.DropOlderCopies(ctx, h.node, copycat.NamedID(h.name), h.name, goals)
 }

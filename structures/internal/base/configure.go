@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/node"
 )
 
@@ -15,8 +14,7 @@ const firstConfigureRetry, lastConfigureRetry = time.Second, 30 * time.Second
 // If the handle has opened a stored copy under copycat.AllowStale, store runs in the background once the copy is
 // current, until it succeeds or the handle stops. It fails, for example, while the version of a node is unknown.
 func (h *handle) Configure(ctx context.Context, store func(context.Context) error) error {
-	sub, ok := h.sub.(*copycat.Subscription)
-	if !ok || !node.IsStale(sub) {
+	if !node.IsStale(h.node) {
 		return store(ctx)
 	}
 	go func() {
@@ -30,7 +28,7 @@ func (h *handle) Configure(ctx context.Context, store func(context.Context) erro
 			}
 			select {
 			case <-time.After(pause):
-				node.Logger(sub).Warn("the options of Open are not stored yet", "structure_name", h.name, "error", err)
+				node.Logger(h.node).Warn("the options of Open are not stored yet", "structure_name", h.name, "error", err)
 			case <-h.Done():
 				return
 			}

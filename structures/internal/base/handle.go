@@ -25,6 +25,7 @@ type Handle[R any] struct{ handle }
 type handle struct {
 	*Replica
 	name         string
+	node         *node.Handle  // of the subscription; zero for a mirror or a mock
 	ended        chan struct{} // closed when supervise returns
 	offering     offering
 	required     atomic.Uint32              // a feature level that the structure is known to have
@@ -56,6 +57,7 @@ func (h *handle) open(ctx context.Context, cc copycat.CopyCat, cfg Config, r *Re
 	if h.sub, err = subscribe(ctx, cc, cfg, h.Replica); err != nil {
 		return h.Wrap("open", explainDeletion(cc, cfg, err))
 	}
+	h.node = node.HandleOf(h.sub)
 	h.startMeasuring(cc)
 	h.supervision.arm(h.supervise)
 	if _, mirrored := h.sub.(*mirror.Subscription); mirrored {
@@ -67,8 +69,8 @@ func (h *handle) open(ctx context.Context, cc copycat.CopyCat, cfg Config, r *Re
 	if err = h.CheckLimit(cfg.Limit); err == nil {
 		err = h.Read(ctx, []copycat.ReadLevel{cfg.Level}, func() {})
 	}
-	if sub, ok := h.sub.(*copycat.Subscription); ok && err == nil {
-		err = node.Label(sub, shardset.Label(cfg.Name, cfg.Format.Kind.String())) // after the read, which has checked the kind
+	if err == nil {
+		err = node.Label(h.node, shardset.Label(cfg.Name, cfg.Format.Kind.String())) // after the read, which has checked the kind
 	}
 	if err != nil {
 		_ = h.Close(ctx) // finishes in the background if ctx has ended
@@ -218,18 +220,12 @@ func (h *handle) Read(ctx context.Context, levels []copycat.ReadLevel, read func
 
 // ReadDelay returns how long the local replica hides a committed command.
 func (h *handle) ReadDelay() time.Duration {
-	if sub, ok := h.sub.(*copycat.Subscription); ok {
-		return node.ReadDelay(sub, copycat.NamedID(h.name))
-	}
-	return 0
+	return node.ReadDelay(h.node, copycat.NamedID(h.name))
 }
 
 // LogTime estimates the present log time without a round trip, and reports whether this node knows a leader.
 func (h *handle) LogTime(ctx context.Context) (now time.Time, hasLeader bool) {
-	if sub, ok := h.sub.(*copycat.Subscription); ok {
-		return node.LogTime(ctx, sub, copycat.NamedID(h.name))
-	}
-	return time.Now(), false
+	return node.LogTime(ctx, h.node, copycat.NamedID(h.name))
 }
 
 // Wrap adds the structure and the operation to err. It returns nil for nil.
@@ -242,8 +238,5 @@ func (h *handle) Wrap(op string, err error) error {
 
 // KeepPace waits until the standby site has all that a structure has committed, unless that site is down or stalled.
 func (h *handle) KeepPace(ctx context.Context, name string) error {
-	if sub, ok := h.sub.(*copycat.Subscription); ok {
-		return node.KeepPace(ctx, sub, *copycat.NamedID(name))
-	}
-	return nil
+	return node.KeepPace(ctx, h.node, *copycat.NamedID(name))
 }

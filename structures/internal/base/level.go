@@ -37,7 +37,7 @@ func (h *handle) RequireFor(ctx context.Context, version byte, feature string) e
 // Upgraded reports whether a format version would neither lock out a running node nor end the rollback of an open
 // upgrade. Behaviour that the caller has not asked for must wait for that.
 func (h *handle) Upgraded(version byte) bool {
-	if sub, own := h.sub.(*copycat.Subscription); own && !node.PassesGate(sub, copycat.NamedID(h.name), uint32(version)) {
+	if !node.PassesGate(h.node, copycat.NamedID(h.name), uint32(version)) {
 		return false
 	}
 	return h.sub.AvailableFeatureLevel() >= uint32(version)

@@ -81,21 +81,18 @@ func (h *handle) CheckLimit(l Limit) error {
 // blameNode names the node whose MaxProposalBytes has caused err. A command's write may run in any program that has
 // the structure open, and so under another limit than that of the node on DIR.
 func (h *handle) blameNode(err error) error {
-	if sub, ok := h.sub.(*copycat.Subscription); ok && node.Describe(sub) != "" {
-		return fmt.Errorf("%w; that is the MaxProposalBytes of node %q", err, node.Describe(sub))
+	if name := node.Describe(h.node); name != "" {
+		return fmt.Errorf("%w; that is the MaxProposalBytes of node %q", err, name)
 	}
 	return err
 }
 
 // maxProposalBytes returns that setting of the handle's node, or 0 if it is unknown.
 func (h *handle) maxProposalBytes() int {
-	switch sub := h.sub.(type) {
-	case *copycat.Subscription:
-		return node.MaxProposalBytes(sub)
-	case *mirror.Subscription:
+	if sub, ok := h.sub.(*mirror.Subscription); ok {
 		return sub.MaxProposalBytes()
 	}
-	return 0
+	return node.MaxProposalBytes(h.node)
 }
 
 // requireForCommand raises the feature level for a command, unless the node would refuse the command for its size.

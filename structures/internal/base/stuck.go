@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/node"
 	"github.com/copycat-replication/copycat/structures"
 )
@@ -40,7 +39,7 @@ func (w *Watchdog) Watch(ctx context.Context, work func() slog.Attr) (returned f
 			return
 		case <-time.After(stuckAfter):
 		}
-		if sub, ok := w.handle.sub.(*copycat.Subscription); ok && node.IsClosed(sub) {
+		if node.IsClosed(w.handle.node) {
 			return // the program may have closed the logger's output too
 		}
 		w.handle.Logger().Warn("handler is stuck: it has not returned although its context has ended, and a goroutine dump shows where it blocks",
