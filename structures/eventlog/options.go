@@ -15,14 +15,14 @@ type options struct {
 
 // WithPlacement sets where the replicas go, if Open creates the structure.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
-	return base.WithPlacement[*options](placement)
+	return func(o *options) { o.Placement = append(o.Placement, placement...) }
 }
 
 // WithKeyring encrypts the log. See copycat.WithKeyring.
-func WithKeyring(ring *copycat.Keyring) Option { return base.WithKeyring[*options](ring) }
+func WithKeyring(ring *copycat.Keyring) Option { return func(o *options) { o.AddKeyring(ring) } }
 
 // WithCodec replaces copycat.DefaultCodec.
-func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*options](codec) }
+func WithCodec[T any](codec copycat.Codec[T]) Option { return func(o *options) { o.SetCodec(codec) } }
 
 // WithRetention makes Open store the limits that are not zero, for all handles. The others stay as they
 // are. To remove an age limit, call SetRetention.

@@ -18,14 +18,14 @@ type options struct{ base.Config }
 
 // WithPlacement places the map if Open creates it. An existing map keeps its placement.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
-	return base.WithPlacement[*options](placement)
+	return func(o *options) { o.Placement = append(o.Placement, placement...) }
 }
 
 // WithKeyring encrypts the map. See copycat.WithKeyring.
-func WithKeyring(ring *copycat.Keyring) Option { return base.WithKeyring[*options](ring) }
+func WithKeyring(ring *copycat.Keyring) Option { return func(o *options) { o.AddKeyring(ring) } }
 
 // WithCodec replaces copycat.DefaultCodec for this handle.
-func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*options](codec) }
+func WithCodec[T any](codec copycat.Codec[T]) Option { return func(o *options) { o.SetCodec(codec) } }
 
 // WithDiscardUnknown lets this handle erase the JSON fields that T lacks. Use it to remove a field on purpose.
 //
@@ -34,7 +34,7 @@ func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*op
 // transaction that has read the key. So does moving the value unchanged to another key. Reads, deletions and
 // unconditional puts are never refused. Fields are not checked with another codec, or inside a type that has
 // its own JSON methods.
-func WithDiscardUnknown() Option { return base.WithDiscardUnknown[*options]() }
+func WithDiscardUnknown() Option { return func(o *options) { o.DiscardUnknown = true } }
 
 // WithMaxValueBytes sets the largest encoded value that this handle may write, in place of structures.MaxValueBytes.
 // Every handle reads values of any size. Open returns structures.ErrInvalid unless n is positive and at least
@@ -44,11 +44,11 @@ func WithDiscardUnknown() Option { return base.WithDiscardUnknown[*options]() }
 // The first value over structures.MaxValueBytes raises the map to feature level 4.
 // A large value delays the map's other writes,
 // and a few fill the default history: see [Map.SetHistory].
-func WithMaxValueBytes(n int) Option { return base.WithMaxValueBytes[*options](n) }
+func WithMaxValueBytes(n int) Option { return func(o *options) { o.Limit.Choose(n) } }
 
 // WithSessionTTL sets how long keys put [WithSession] outlive this handle's process or connection: one
 // second or more. By default they stay until the cluster considers the node dead or the node restarts.
-func WithSessionTTL(ttl time.Duration) Option { return base.WithSessionTTL[*options](ttl) }
+func WithSessionTTL(ttl time.Duration) Option { return func(o *options) { o.SessionTTL = ttl } }
 
 // PutOption limits the lifetime of a key, or guards the put. Each put replaces the key's earlier lifetime,
 // unless it has [KeepTTL].

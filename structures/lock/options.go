@@ -17,15 +17,15 @@ type options struct {
 
 // WithPlacement sets where the replicas go, if Open creates the structure.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
-	return base.WithPlacement[*options](placement)
+	return func(o *options) { o.Placement = append(o.Placement, placement...) }
 }
 
 // WithKeyring encrypts the lock. See copycat.WithKeyring.
-func WithKeyring(ring *copycat.Keyring) Option { return base.WithKeyring[*options](ring) }
+func WithKeyring(ring *copycat.Keyring) Option { return func(o *options) { o.AddKeyring(ring) } }
 
 // WithTTL sets how long this handle's holds outlive its process or its connection to the cluster.
 // The default is structures.DefaultTTL, and the minimum is one second.
-func WithTTL(ttl time.Duration) Option { return base.WithSessionTTL[*options](ttl) }
+func WithTTL(ttl time.Duration) Option { return func(o *options) { o.SessionTTL = ttl } }
 
 // MaxLabelBytes bounds a label.
 const MaxLabelBytes = 256

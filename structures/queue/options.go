@@ -36,18 +36,18 @@ func (o options) check() error {
 
 // WithPlacement sets where the replicas go, if Open creates the structure.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
-	return base.WithPlacement[*options](placement)
+	return func(o *options) { o.Placement = append(o.Placement, placement...) }
 }
 
 // WithKeyring encrypts the queue. See copycat.WithKeyring.
-func WithKeyring(ring *copycat.Keyring) Option { return base.WithKeyring[*options](ring) }
+func WithKeyring(ring *copycat.Keyring) Option { return func(o *options) { o.AddKeyring(ring) } }
 
 // WithTTL sets how long this handle's deliveries outlive its process or its connection to the cluster.
 // The default is structures.DefaultTTL, and the minimum is one second.
-func WithTTL(ttl time.Duration) Option { return base.WithSessionTTL[*options](ttl) }
+func WithTTL(ttl time.Duration) Option { return func(o *options) { o.SessionTTL = ttl } }
 
 // WithCodec replaces copycat.DefaultCodec.
-func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*options](codec) }
+func WithCodec[T any](codec copycat.Codec[T]) Option { return func(o *options) { o.SetCodec(codec) } }
 
 // WithCapacity bounds the number of items, whatever their state. Open stores the bound in the queue,
 // for all handles. Zero keeps the present bound. Lowering it drops nothing.

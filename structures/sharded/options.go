@@ -64,7 +64,7 @@ func WithDeduplicationWindow(d time.Duration) Option { return func(o *options) {
 
 // WithPlacement places the Raft groups that this server creates. Give all servers the same options.
 func WithPlacement(placement ...copycat.AllocationOption) Option {
-	return base.WithPlacement[*options](placement)
+	return func(o *options) { o.Placement = append(o.Placement, placement...) }
 }
 
 // WithKeyring encrypts the shards and the requests between servers. The shard map, which lists servers and holds
@@ -74,12 +74,12 @@ func WithKeyring(ring *copycat.Keyring) Option {
 }
 
 // WithCodec replaces copycat.DefaultCodec for this handle.
-func WithCodec[T any](codec copycat.Codec[T]) Option { return base.WithCodec[*options](codec) }
+func WithCodec[T any](codec copycat.Codec[T]) Option { return func(o *options) { o.SetCodec(codec) } }
 
 // WithDiscardUnknown lets this handle erase the JSON fields that T lacks. Use it to remove a field on purpose. Without it,
 // a put under [IfRevision] or [Batch.Require] fails with structures.ErrUnknownField if the key's value has such a field
 // that is not zero or empty. If T has fields, such a put therefore first reads the value from the nearest copy.
-func WithDiscardUnknown() Option { return base.WithDiscardUnknown[*options]() }
+func WithDiscardUnknown() Option { return func(o *options) { o.DiscardUnknown = true } }
 
 func newOptions(opts []Option) (options, error) {
 	o, err := base.ApplyOptions(options{shards: defaultShards, takeoverAfter: defaultTakeoverAfter, window: base.DefaultWindow}, opts)

@@ -2,7 +2,7 @@
 //
 // A structure implements [Machine] as plain single-threaded code. [Replica] adds locking, the envelope
 // and kind detection, and is the copycat.StateMachine. [Handle] adds the subscription. Each structure's
-// package declares its own Option type. Those that the structures share call [WithPlacement] and its siblings.
+// package declares its own Option type. The settings that the structures share are in [Config].
 //
 // # Format
 //

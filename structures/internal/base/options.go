@@ -36,37 +36,12 @@ func ApplyOptions[O any, Option ~func(*O)](defaults O, opts []Option) (_ O, err 
 	return defaults, err
 }
 
-// configurable is a pointer to a structure's options.
-type configurable interface{ config() *Config }
-
-func (c *Config) config() *Config { return c }
-
-// WithPlacement adds to Config.Placement.
-func WithPlacement[O configurable](placement []copycat.AllocationOption) func(O) {
-	return func(o O) { o.config().Placement = append(o.config().Placement, placement...) }
+// AddKeyring adds a keyring to Subscribe.
+func (c *Config) AddKeyring(ring *copycat.Keyring) {
+	c.Subscribe = append(c.Subscribe, copycat.WithKeyring(ring))
 }
 
-// WithKeyring adds a keyring to Config.Subscribe.
-func WithKeyring[O configurable](ring *copycat.Keyring) func(O) {
-	return func(o O) { o.config().Subscribe = append(o.config().Subscribe, copycat.WithKeyring(ring)) }
-}
-
-// WithSessionTTL sets Config.SessionTTL.
-func WithSessionTTL[O configurable](ttl time.Duration) func(O) {
-	return func(o O) { o.config().SessionTTL = ttl }
-}
-
-// WithMaxValueBytes chooses Config.Limit.
-func WithMaxValueBytes[O configurable](n int) func(O) {
-	return func(o O) { o.config().Limit.Choose(n) }
-}
-
-// WithDiscardUnknown sets Config.DiscardUnknown.
-func WithDiscardUnknown[O configurable]() func(O) {
-	return func(o O) { o.config().DiscardUnknown = true }
-}
-
-// WithCodec sets Config.Codec.
-func WithCodec[O configurable, T any](codec copycat.Codec[T]) func(O) {
-	return func(o O) { o.config().Codec = Values[T]{codec: codec, custom: true} }
+// SetCodec sets Codec.
+func (c *Config) SetCodec[T any](codec copycat.Codec[T]) {
+	c.Codec = Values[T]{codec: codec, custom: true}
 }
