@@ -42,7 +42,7 @@ func Open[T any](ctx context.Context, cc copycat.CopyCat, name string, opts ...O
 		return nil, err
 	}
 	e := &Election[T]{list, values}
-	list.Offer(e.answer)
+	list.Offer(e.answer, nil)
 	return e, nil
 }
 

@@ -47,7 +47,7 @@ func (l *Leadership[T]) serve(ctx context.Context, lead func(context.Context, *L
 	}()
 	work, cancel := l.own.During(ctx)
 	defer cancel()
-	defer l.election.list.NewWatchdog().Watch(work, func() slog.Attr { return slog.Uint64("term", l.Term()) })()
+	defer l.election.list.NewWatchdog(1).Watch(work, func() slog.Attr { return slog.Uint64("term", l.Term()) })()
 	err = lead(work, l)
 	if ended := base.LoopErr(ctx); ended != nil {
 		if !errors.Is(err, ended) {

@@ -32,7 +32,7 @@ func open(ctx context.Context, cc copycat.CopyCat, kind base.Kind, name string, 
 		return nil, err
 	}
 	h := &handle{list, []byte(o.label)}
-	list.Offer(h.answer)
+	list.Offer(h.answer, nil)
 	return h, nil
 }
 

@@ -13,9 +13,6 @@ import (
 // holdPoll is how often HoldIn looks at the local state.
 const holdPoll = 50 * time.Millisecond
 
-// Offer lets f answer the data commands of copycat until the list closes.
-func (l *List) Offer(f inquiry.Answerer) { l.handle.Offer(f, nil) }
-
 // HoldIn appends the only claim of a session that the caller keeps alive and ends. It yields the token when the
 // claim is granted, and then waits for its removal. The error is ErrLocked if it was not granted within wait,
 // unless that is negative.
@@ -24,7 +21,7 @@ func (l *List) HoldIn(ctx context.Context, session uint64, r Request, wait time.
 	added, err := l.propose(ctx, id, claimspb.Command{Op: claimspb.Command_ADD, Key: []byte(r.Key), Value: r.Value})
 	for began, held := time.Now(), false; err == nil; {
 		var exists, granted bool
-		if err := l.handle.View(func() { _, exists = l.machine.find(id); granted = l.machine.isGranted(id) }); err != nil {
+		if err := l.View(func() { _, exists = l.machine.find(id); granted = l.machine.isGranted(id) }); err != nil {
 			return err
 		}
 		switch {

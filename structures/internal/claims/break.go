@@ -28,7 +28,7 @@ type Listed struct {
 
 // All returns every claim, by key and then in the order of its queue.
 func (l *List) All(ctx context.Context, level []copycat.ReadLevel) (all []Listed, err error) {
-	err = l.handle.Read(ctx, level, func() {
+	err = l.Read(ctx, level, func() {
 		for _, e := range l.machine.byID.items {
 			all = append(all, Listed{e.Claim, e.granted})
 		}
@@ -40,7 +40,7 @@ func (l *List) All(ctx context.Context, level []copycat.ReadLevel) (all []Listed
 // Break removes the granted claim with a token, whoever owns it.
 func (l *List) Break(ctx context.Context, token uint64) error {
 	var id lease.ID
-	err := l.handle.Read(ctx, nil, func() {
+	err := l.Read(ctx, nil, func() {
 		for _, e := range l.machine.byID.items {
 			if e.Token == token && e.granted {
 				id = e.ID
@@ -61,7 +61,7 @@ func (l *List) Break(ctx context.Context, token uint64) error {
 
 // adopt has the removal of a new claim end its lease.
 func (l *List) adopt(own *lease.Lease) {
-	_ = l.handle.View(func() { // a stopped handle ends the lease itself
+	_ = l.View(func() { // a stopped handle ends the lease itself
 		if e, ok := l.machine.find(own.ID()); ok {
 			e.owner.Store(own)
 		} else {

@@ -24,7 +24,7 @@ func formatOf(kind base.Kind) base.Format {
 
 // List is a handle on a list of claims. Pass its errors through Wrap, except those of Open and Close.
 type List struct {
-	handle  *base.Handle[result]
+	*base.Handle[result]
 	machine *machine
 	leases  *lease.Keeper
 }
@@ -52,7 +52,7 @@ func Open(ctx context.Context, cc copycat.CopyCat, cfg base.Config) (*List, erro
 			return nil, h.Wrap("open", err)
 		}
 	}
-	l := &List{handle: h, machine: m}
+	l := &List{Handle: h, machine: m}
 	l.leases = lease.NewKeeper(h, func(ctx context.Context, id lease.ID, _ lease.Reason) error {
 		_, err := l.propose(ctx, id, claimspb.Command{Op: claimspb.Command_REMOVE})
 		return err
@@ -62,7 +62,7 @@ func Open(ctx context.Context, cc copycat.CopyCat, cfg base.Config) (*List, erro
 
 func (l *List) propose(ctx context.Context, id lease.ID, cmd claimspb.Command) (result, error) {
 	cmd.Session, cmd.Serial = id.Session, id.Serial
-	r, err := l.handle.Propose(ctx, &cmd)
+	r, err := l.Propose(ctx, &cmd)
 	return r, cmp.Or(err, r.err)
 }
 
@@ -84,7 +84,7 @@ func (l *List) add(ctx context.Context, cmd claimspb.Command) (own Owned, err er
 		own.Token, own.granted = r.token, r.granted
 		if errors.Is(err, copycat.ErrNoResult) {
 			// If the lookup fails, the outcome stays unknown and Acquire starts over.
-			_ = l.handle.Read(ctx, nil, func() {
+			_ = l.Read(ctx, nil, func() {
 				if c, ok := l.machine.find(id); ok {
 					own.Token, own.granted, err = c.Token, c.granted, nil
 				}
@@ -129,7 +129,7 @@ func (l *List) Acquire(ctx context.Context, r Request) (Owned, error) {
 
 func (l *List) awaitGrant(ctx context.Context, own Owned) error {
 	var turn <-chan struct{}
-	err := l.handle.View(func() {
+	err := l.View(func() {
 		if !l.machine.isGranted(own.ID()) {
 			turn = l.machine.waiters.add(own.ID())
 		}
@@ -137,7 +137,7 @@ func (l *List) awaitGrant(ctx context.Context, own Owned) error {
 	if turn != nil {
 		defer l.machine.waiters.wake(own.ID())
 		var stop context.CancelFunc
-		ctx, stop = l.handle.Guard(ctx)
+		ctx, stop = l.Guard(ctx)
 		defer stop()
 		select {
 		case <-turn:
@@ -159,13 +159,13 @@ func (l *List) Update(ctx context.Context, own Owned, value []byte) error {
 
 // First returns the first claims, up to limit, and the length of the list.
 func (l *List) First(ctx context.Context, level []copycat.ReadLevel, limit int) (claims []Claim, length int, err error) {
-	err = l.handle.Read(ctx, level, func() { claims, length = l.machine.first(limit), l.machine.len() })
+	err = l.Read(ctx, level, func() { claims, length = l.machine.first(limit), l.machine.len() })
 	return claims, length, err
 }
 
 // Queue reads the claims on one key.
 func (l *List) Queue(ctx context.Context, level []copycat.ReadLevel, key string) (q Queue, err error) {
-	err = l.handle.Read(ctx, level, func() { q = l.machine.queue(key) })
+	err = l.Read(ctx, level, func() { q = l.machine.queue(key) })
 	return q, err
 }
 
@@ -173,27 +173,16 @@ func (l *List) Queue(ctx context.Context, level []copycat.ReadLevel, key string)
 func (l *List) Watch(ctx context.Context, limit int, onState func([]Claim) bool, onEvent func(Event) bool) error {
 	err := changes.Watch(ctx, l.machine.events, changes.Watcher[[]Claim, Event]{
 		Load: func() (claims []Claim, revision uint64, err error) {
-			err = l.handle.View(func() { claims, revision = l.machine.first(limit), l.machine.revision })
+			err = l.View(func() { claims, revision = l.machine.first(limit), l.machine.revision })
 			return claims, revision, err
 		},
 		OnState: onState, OnEvent: onEvent,
 	})
 	if err != nil {
-		return cmp.Or(l.handle.Err(), err)
+		return cmp.Or(l.Err(), err)
 	}
 	return nil
 }
 
 // Close removes this handle's claims and closes it.
 func (l *List) Close(ctx context.Context) error { return l.leases.Close(ctx) }
-
-// Wrap adds the structure and the operation to err. It returns nil for nil.
-func (l *List) Wrap(op string, err error) error { return l.handle.Wrap(op, err) }
-
-// NewWatchdog returns a base.Watchdog for a loop that runs one function at a time.
-func (l *List) NewWatchdog() *base.Watchdog { return l.handle.NewWatchdog(1) }
-
-// Loop is base.Handle.Loop.
-func (l *List) Loop(ctx context.Context, op string, run func(context.Context) error) error {
-	return l.handle.Loop(ctx, op, run)
-}

@@ -29,7 +29,7 @@ func TestUnknownOutcomes(t *testing.T) {
 		}
 		return err
 	}
-	keeper := lease.NewKeeper(l.handle, func(_ context.Context, id lease.ID, _ lease.Reason) error {
+	keeper := lease.NewKeeper(l.Handle, func(_ context.Context, id lease.ID, _ lease.Reason) error {
 		return propose(id, claimspb.Command_REMOVE)
 	})
 
@@ -51,7 +51,7 @@ func TestGrantInsideASnapshot(t *testing.T) {
 	ctx, cc := t.Context(), copycattest.StartCluster(t, 1, func(c *copycat.Config) { c.SnapshotEntries = 50 }).Nodes[0]
 	fast := rig.Must(Open(ctx, cc, base.Config{Format: formatOf(base.Lock), Name: "l", SessionTTL: time.Minute}))(t)
 	slow := rig.Must(Open(ctx, cc, base.Config{Format: formatOf(base.Lock), Name: "l", SessionTTL: time.Minute}))(t)
-	rig.Must(slow.handle.Session(ctx))(t)
+	rig.Must(slow.Handle.Session(ctx))(t)
 	holder := rig.Must(fast.Acquire(ctx, Request{}))(t)
 	advance := func(entries int) {
 		for range entries {
@@ -60,12 +60,12 @@ func TestGrantInsideASnapshot(t *testing.T) {
 	}
 	var wait func() (Owned, error)
 	var queued []Claim
-	rig.Is(t, slow.handle.Exclusive(func() { // stalls its subscription
+	rig.Is(t, slow.Handle.Exclusive(func() { // stalls its subscription
 		advance(100)
 		wait = rig.Go(func() (Owned, error) { return slow.Acquire(ctx, Request{}) })
-		rig.Is(t, fast.handle.Wait(ctx, func() bool { queued = fast.machine.first(2); return len(queued) == 2 }), nil)
+		rig.Is(t, fast.Handle.Wait(ctx, func() bool { queued = fast.machine.first(2); return len(queued) == 2 }), nil)
 		const logTail = 1024
-		compacted := fast.handle.Subscription().Position().Index() + logTail
+		compacted := fast.Handle.Subscription().Position().Index() + logTail
 		rig.Eventually(t, func() bool {
 			advance(5)
 			s, _ := cc.DataStructureStatus(copycat.NamedID("l"))
@@ -82,10 +82,10 @@ func TestBreakInsideASnapshot(t *testing.T) {
 	l := rig.Must(Open(ctx, cc, base.Config{Format: formatOf(base.LockSet), Name: "l", SessionTTL: time.Minute}))(t)
 	kept := rig.Must(l.Acquire(ctx, Request{Key: "kept"}))(t)
 	var snapshot bytes.Buffer
-	rig.Is(t, rig.Must(l.handle.Capture())(t)(&snapshot), nil)
+	rig.Is(t, rig.Must(l.Capture())(t)(&snapshot), nil)
 	gone := rig.Must(l.Acquire(ctx, Request{Key: "gone"}))(t)
 
-	rig.Is(t, l.handle.Restore(&snapshot), nil)
+	rig.Is(t, l.Restore(&snapshot), nil)
 	rig.Is(t, gone.Err(), ErrBroken)
 	rig.Is(t, kept.Err(), nil)
 	rig.Is(t, l.Break(ctx, kept.Token), nil)
