@@ -30,10 +30,9 @@ func (l *Log[T]) answerConsumers(ctx context.Context, yield func(inquiry.Row) er
 	var rows []inquiry.Row
 	m, now := l.machine, time.Now()
 	err := l.handle.Read(ctx, nil, func() {
-		m.consumers.Ascend(func(c consumer) bool {
+		for c := range m.consumers.Ascend {
 			rows = append(rows, inquiry.Row{Key: c.name, Number: m.next, Consumer: new(m.describe(c, now))})
-			return true
-		})
+		}
 	})
 	for i := 0; i < len(rows) && err == nil; i++ {
 		err = yield(rows[i])

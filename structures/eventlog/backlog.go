@@ -118,13 +118,12 @@ func (m *machine) Backlog() error {
 // ConsumerGauges implements base.Consumed.
 func (m *machine) ConsumerGauges(report func(g base.Gauge, consumer string, n int)) {
 	now := time.Now()
-	m.consumers.Ascend(func(c consumer) bool {
+	for c := range m.consumers.Ascend {
 		s := m.describe(c, now)
 		report(base.GaugeConsumerLag, c.name, int(s.Lag))
 		report(base.GaugeConsumerAge, c.name, int(s.Age/time.Second))
 		report(base.GaugeConsumerLost, c.name, int(s.Lost))
-		return true
-	})
+	}
 }
 
 // Gauges reports to the node's metrics.

@@ -74,9 +74,8 @@ func (l *Log[T]) Consumers(ctx context.Context, level ...copycat.ReadLevel) (off
 
 func (m *machine) offsets() map[string]uint64 {
 	offsets := make(map[string]uint64, m.consumers.Len())
-	m.consumers.Ascend(func(c consumer) bool {
+	for c := range m.consumers.Ascend {
 		offsets[c.name] = c.offset
-		return true
-	})
+	}
 	return offsets
 }

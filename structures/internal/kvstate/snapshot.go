@@ -40,10 +40,10 @@ func (m *Machine) Capture() func(*base.Writer) {
 				return
 			}
 		}
-		for l := range ascend(leases) {
+		for l := range leases.Ascend {
 			w.Write(&kvpb.Lease{Id: l.ID, Ttl: l.TTL, Expires: l.Expires, Keeper: uint64(l.Keeper), Floor: l.Floor})
 		}
-		for f := range ascend(fences) {
+		for f := range fences.Ascend {
 			w.Write(&kvpb.Fence{Name: []byte(f.name), Token: f.token})
 		}
 		for _, r := range reserved {

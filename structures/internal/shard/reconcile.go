@@ -60,12 +60,11 @@ func (m *Machine) skip(to pb.Progress) {
 	m.progress, m.outbox = to, outbox{}
 	moved := func(point uint64) bool { return m.locate(point) == pb.Code_MOVED }
 	var keys []placed
-	m.points.Ascend(func(p placed) bool {
+	for p := range m.points.Ascend {
 		if moved(p.point) {
 			keys = append(keys, p)
 		}
-		return true
-	})
+	}
 	for _, p := range keys {
 		m.points.Delete(p)
 		m.data.Extract(p.key)
