@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -25,8 +26,7 @@ const readAhead = 16 << 20
 // writeBackup writes the structures as a backup. Each section is a base, with the archived entries inserted between
 // its log and its snapshot.
 func (t *timeline) writeBackup(ctx context.Context, to io.Writer, moment time.Time, finalLevel uint32, structures []*structure) error {
-	name, _, _ := strings.Cut(t.name, "-")
-	cluster, err := id.ParseCluster(name)
+	cluster, err := id.ParseCluster(clusterOf(t.name))
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func (t *timeline) withHead(export io.Reader, s *structure) (io.Reader, error) {
 		head.LastIndex, head.Commits, head.LogBytes, head.Options = s.Head.Index, s.Head.Commits, head.LogBytes+s.logBytes(), new(grouppb.Options)
 		err = malformed(head.Options.Unmarshal(s.Head.Options))
 	}
-	if _, bad := err.(headError); bad {
+	if errors.Is(err, raftgroup.ErrMalformedExport) {
 		return nil, corrupt(t.name+data+s.Base.part(0), "%w", err)
 	} else if err != nil {
 		return nil, err
@@ -72,14 +72,12 @@ func (t *timeline) withHead(export io.Reader, s *structure) (io.Reader, error) {
 	return io.MultiReader(bytes.NewReader(binary.LittleEndian.AppendUint32(nil, uint32(len(record)))), bytes.NewReader(record), export), err
 }
 
-// headError is a fault in an export's head, as opposed to a failure to read it.
-type headError struct{ error }
-
+// malformed marks a fault in an export's head, as opposed to a failure to read it.
 func malformed(err error) error {
 	if err == nil {
 		return nil
 	}
-	return headError{fmt.Errorf("%w: %w", raftgroup.ErrMalformedExport, err)}
+	return fmt.Errorf("%w: %w", raftgroup.ErrMalformedExport, err)
 }
 
 // readHead reads the first record of an export.
