@@ -37,12 +37,13 @@ func TestLoopAnswersItsLastCommits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onBothChannels(t, 1, func(ctx context.Context, t *testing.T, sim *copycattest.Simulation, open openChannels) {
 				cc := sim.Node(0)
-				s, answered := open(ctx, t, cc), make(chan int, 1)
+				s, asked, answered := open(ctx, t, cc), make(chan struct{}, c.commits), make(chan int, 1)
 				failures := rig.Go(func() ([]error, error) { return s.failures(), nil })
 				go func() {
 					n := 0
 					for change := range s.commits {
 						if string(change) == "question" {
+							asked <- struct{}{}
 							if time.Sleep(c.work); c.end == "" && n == 0 {
 								cc.Shutdown()
 							}
@@ -54,6 +55,7 @@ func TestLoopAnswersItsLastCommits(t *testing.T) {
 					answered <- n
 				}()
 				sendFromOutside(ctx, t, cc, c.commits)
+				<-asked // the writer may have its commits before this loop has any
 				if began := time.Now(); c.end != "" {
 					rig.Is(t, subscriptionEnds[c.end](ctx, sim), nil)
 					if took := time.Since(began); took > time.Second {
