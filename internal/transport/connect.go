@@ -201,26 +201,22 @@ func (t *Transport) connectAs(ctx context.Context, me *identity, p *peer, via id
 			p.nameless.Store(!nameless && t.cfg.LastSeen != nil)
 		}
 	}(ctx)
-	return me.orClearText(func() (*conn, error) {
-		raw, address, wasNameless, err := t.reach(ctx, p)
-		if nameless = wasNameless; err != nil {
-			return nil, err
-		}
-		return t.shakeHands(ctx, me, raw, address, p.node, use)
-	})
+	raw, address, nameless, err := t.reach(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	return t.shakeHands(ctx, me, raw, address, p.node, use)
 }
 
 // connectAt connects and shakes hands at a given endpoint, not where the node is located.
 func (t *Transport) connectAt(ctx context.Context, me *identity, e endpoint, dialTimeout time.Duration, node id.Node, use purpose) (*conn, error) {
-	return me.orClearText(func() (*conn, error) {
-		dialing, cancel := context.WithTimeout(t.findPeer(node).sized(ctx), dialTimeout)
-		defer cancel()
-		raw, err := t.cfg.Network.Dial(dialing, e.target)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", e.target, err)
-		}
-		return t.shakeHands(ctx, me, raw, e.name, node, use)
-	})
+	dialing, cancel := context.WithTimeout(t.findPeer(node).sized(ctx), dialTimeout)
+	defer cancel()
+	raw, err := t.cfg.Network.Dial(dialing, e.target)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", e.target, err)
+	}
+	return t.shakeHands(ctx, me, raw, e.name, node, use)
 }
 
 // shakeHands runs the dialer's side of the handshake, and closes raw if it fails. address
@@ -251,7 +247,7 @@ func (t *Transport) shakeHandsUntil(ctx context.Context, me *identity, raw net.C
 	if use.carriesMessages() {
 		buffer = receiptBuffer
 	}
-	secured, err := me.startTLS(ctx, raw, address, buffer)
+	secured, err := me.startTLS(ctx, raw, address, node, buffer)
 	if err != nil {
 		stop()
 		return nil, err

@@ -79,7 +79,7 @@
 // # Encryption
 //
 // A dialer uses the TLS of Config.TLS, or else, if it sends a key, TLS that verifies neither side. The proofs of the
-// key cover the session. Only a listener of version 1.4 gets such a proof in clear text (encrypt.go). With either
+// key cover the session. No dialer sends such a proof in clear text (encrypt.go). With either
 // kind of TLS, the records of one write share a system call, and Flush still writes without waiting (tlsconn.go).
 //
 // # Changing credentials
@@ -114,7 +114,7 @@
 //
 // The dialer proves itself first, so that a stranger gets nothing to guess the
 // key from. The proofs cover both nonces, both identities, the role, and with
-// TLS the session. A newer major version is refused from the first six bytes. A version below 1.4 is
+// TLS the session. A newer major version is refused from the first six bytes. A version below 1.5 is
 // refused in both directions, and its hello is answered with the six bytes "CPYC", 2, 0.
 //
 // Version 1.5 changes no record. It says that a listener with a key accepts TLS with the ALPN protocol "copycat-key",

@@ -1,12 +1,15 @@
 package transport
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/sys/anontls"
 	"github.com/copycat-replication/copycat/security"
 )
@@ -14,35 +17,16 @@ import (
 // A dialer that has a key and uses no certificates runs its handshake inside TLS that verifies neither side. The proofs
 // of the key cover that session (bind), so they fail if anyone sits between the two ends.
 //
-// A listener of version 1.4 (release 0.13) refuses this TLS, and the dialer then connects again in clear text. Anyone on the
-// path can fake that refusal. So in clear text a dialer answers only a challenge of version 1.4. Its proof covers the challenge
-// with that version, so a newer listener rejects the proof if someone has changed the version on the way.
+// A dialer never falls back to clear text, because anyone on the path can fake a refusal of this TLS.
 
 // keyTLS keeps the post-quantum key exchange, because it is what protects a recording of the data.
 var keyTLS = anontls.Protocol{Name: "copycat-key"}
 
-// encryptsSince is the minor version from which a listener with a key accepts keyTLS.
-const encryptsSince = 5
-
-// errDowngrade ends a handshake in clear text with a listener that can encrypt.
-var errDowngrade = errors.New("the node can encrypt, but something on the way refuses TLS; no data is sent in clear text")
-
-// orClearText connects, and does so again in clear text if the listener may be of version 1.4. connect must
-// make a new connection each time.
-func (me *identity) orClearText(connect func() (*conn, error)) (*conn, error) {
-	c, err := connect()
-	if !errors.Is(err, ErrKeyAlone) {
-		return c, err
-	}
-	me.clearText = true
-	return connect()
-}
-
 // startTLS runs the dialer's side of the TLS that its credentials call for, and returns raw if that is none. address
 // has the server's name.
-func (me *identity) startTLS(ctx context.Context, raw net.Conn, address string, readSize int) (net.Conn, error) {
+func (me *identity) startTLS(ctx context.Context, raw net.Conn, address string, target id.Node, readSize int) (net.Conn, error) {
 	certified := me.tls != nil
-	if !certified && (len(me.key) == 0 || me.clearText) {
+	if !certified && len(me.key) == 0 {
 		return raw, nil
 	}
 	host, _, _ := net.SplitHostPort(address)
@@ -59,9 +43,29 @@ func (me *identity) startTLS(ctx context.Context, raw net.Conn, address string, 
 	case err == nil:
 		return me.bind(newTLSConn(c, under, certified))
 	case !certified && ctx.Err() == nil && IsRejection(tlsError{err}):
-		return nil, fmt.Errorf("%w: %w", ErrKeyAlone, tlsError{err})
+		return nil, cmp.Or(me.explainPlain(under.plain, target), fmt.Errorf("%w: %w", ErrKeyAlone, tlsError{err}))
 	}
 	return nil, tlsError{err}
+}
+
+// explainPlain says why a node has answered keyTLS with a refusal in clear text: it is too old, or has no key. The
+// refusal names that node, which need not be the target. The result is nil for any other answer.
+func (me *identity) explainPlain(answer []byte, target id.Node) error {
+	record, err := readRecord(bytes.NewReader(answer))
+	if errors.Is(err, ErrOlderVersion) {
+		return err
+	}
+	switch r, err := parseRefusal(record.body); {
+	case err != nil, target.IsZero(): // an operator has no target
+		return nil
+	case r.cluster != me.cluster && !r.cluster.IsZero():
+		return wrongCluster(me.cluster, r.cluster)
+	case r.node != target:
+		return wrongNode(target, r.node)
+	case r.cluster.IsZero():
+		return fmt.Errorf("%w: says node %s", ErrNotReady, target)
+	}
+	return fmt.Errorf("%w: node %s has none", ErrBadKey, target)
 }
 
 func clientTLS(cfg *tls.Config, host string) *tls.Config {

@@ -3,12 +3,9 @@ package transport
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"io"
 	"net"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -147,19 +144,12 @@ func TestKeyHidesTrafficWhileItIsRotated(t *testing.T) {
 	})
 }
 
-// asVersion14 returns a record as release 0.13 writes it.
-func asVersion14(encoded []byte) []byte {
-	b := slices.Clone(encoded[:len(encoded)-4])
-	b[5] = 4
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
-}
-
-// refuseTLS answers a TLS hello as a listener of version 1.4 does. It returns any other connection.
-func refuseTLS(raw net.Conn) (_ net.Conn, refused bool) {
+// refuseTLS answers a TLS hello as node 2 does if it has no key, or speaks version 1.4. It returns any other connection.
+func refuseTLS(raw net.Conn, minor byte) (_ net.Conn, refused bool) {
 	c, beginsTLS, err := sniff(raw)
 	if beginsTLS {
-		malformed := refusal{code: refusalCode(ErrMalformed)}
-		_, _ = c.Write(asVersion14(appendRecord(nil, recordRefuse, malformed.append(nil))))
+		malformed := refusal{code: refusalCode(ErrMalformed), cluster: clusterID(1), node: nodeID(2)}
+		_, _ = c.Write(recordOf(minor, recordRefuse, malformed.append(nil)))
 	}
 	return c, err != nil || beginsTLS
 }
@@ -195,81 +185,25 @@ func keyedPair(t *testing.T, n byte) (c *cluster, first, other *Transport) {
 	return c, start(1), start(n)
 }
 
-// serveVersion14 is the listener's handshake of release 0.13, for node 2.
-func serveVersion14(raw net.Conn) {
-	c, refused := refuseTLS(raw)
-	if refused {
-		return
-	}
-	hello, err := readRecord(c)
-	if err != nil {
-		return
-	}
-	me := identity{key: oldKey}
-	challenge := asVersion14(appendRecord(nil, recordChallenge, me.nonce[:]))
-	if answer, err := exchange(c, challenge); err != nil || me.provenKey(&answer, hello.raw, challenge) == nil {
-		return
-	}
-	w := welcome{cluster: clusterID(1), node: nodeID(2), incarnation: 1, instance: 7}
-	copy(w.mac[:], me.proof(oldKey, "listener", hello.raw, challenge, w.appendProven(nil)))
-	_, _ = c.Write(asVersion14(appendRecord(nil, recordWelcome, w.append(nil))))
-}
-
-func TestEveryDialReachesAListenerOfVersion14(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		c, a, relay := keyedPair(t, 3)
-		address := standIn(t, c, serveVersion14)
-		p, err := a.locate(nodeID(2))
-		if err != nil {
-			t.Fatal(err)
-		}
-		dial := func(way string, via id.Node) {
-			conn, err := a.connectVia(t.Context(), p, via, purposeFetch)
-			if err != nil {
-				t.Fatalf("%s: %v", way, err)
-			}
-			a.release(conn.raw)
-		}
-		dial("directly", direct)
-		dial("through a relay", relay.cfg.Node)
-		at := endpoint{address, address}
-		if instance := p.probe(t.Context(), at, 1); instance != 7 {
-			t.Errorf("a probe finds instance %d", instance)
-		}
-		p.detour.Store(&at)
-		dial("by a detour", direct)
-		if p.nameless.Load() || p.detour.Load() == nil {
-			t.Error("the refusal of TLS counts against the address")
-		}
-	})
-}
-
 func TestNothingOnThePathForcesClearText(t *testing.T) {
 	t.Parallel()
 	passOn := func(from, to net.Conn) {
 		go func() { _, _ = io.Copy(from, to) }()
 		_, _ = io.Copy(to, from)
 	}
+	refuseAs := func(minor byte) func(_ context.Context, from, to net.Conn) {
+		return func(_ context.Context, from, to net.Conn) {
+			if from, refused := refuseTLS(from, minor); !refused {
+				passOn(from, to)
+			}
+		}
+	}
 	for name, tc := range map[string]struct {
 		between func(ctx context.Context, from, to net.Conn)
 		want    error
 	}{
-		"it refuses TLS": {func(_ context.Context, from, to net.Conn) {
-			if from, refused := refuseTLS(from); !refused {
-				passOn(from, to)
-			}
-		}, errDowngrade},
-		"it also changes the listener's version": {func(_ context.Context, from, to net.Conn) {
-			from, refused := refuseTLS(from)
-			if refused {
-				return
-			}
-			go func() { _, _ = io.Copy(to, from) }()
-			for r, err := readRecord(to); err == nil; r, err = readRecord(to) {
-				_, _ = from.Write(asVersion14(r.raw))
-			}
-		}, ErrBadKey},
+		"it refuses TLS":                {refuseAs(versionMinor), ErrBadKey},
+		"it refuses TLS as version 1.4": {refuseAs(4), ErrOlderVersion},
 		"it terminates TLS": {func(ctx context.Context, from, to net.Conn) {
 			near, _, _ := keyTLS.Accept(from)
 			if far, err := keyTLS.Client(ctx, to, ""); err == nil && near != nil {
@@ -290,6 +224,31 @@ func TestNothingOnThePathForcesClearText(t *testing.T) {
 					t.Errorf("got %v, want %v", err, tc.want)
 				}
 			})
+		})
+	}
+}
+
+func TestKeyedDialerLearnsWhoAnswersInClearText(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		node    byte
+		cluster id.Cluster
+		want    error
+	}{
+		"the node, without a key":            {2, clusterID(1), ErrBadKey},
+		"the node, before it has joined":     {2, id.Cluster{}, ErrNotReady},
+		"another node":                       {3, clusterID(1), ErrWrongNode},
+		"another node, before it has joined": {3, id.Cluster{}, ErrWrongNode},
+		"another cluster":                    {3, clusterID(2), ErrWrongCluster},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, a, _ := keyedPair(t, 4)
+			cfg := c.config(tc.node, newRecorder())
+			cfg.Cluster = func() id.Cluster { return tc.cluster }
+			c.locate(nodeID(2), c.start(cfg).Addr().String())
+			if _, err := a.Call(t.Context(), nodeID(2), 1, secretText); !errors.Is(err, tc.want) {
+				t.Errorf("%s: got %v, want %v", name, err, tc.want)
+			}
 		})
 	}
 }
@@ -376,7 +335,7 @@ func TestNoWriteFollowsAFailedOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer closeQuietly(raw)
-		conn, err := (&identity{key: oldKey}).startTLS(t.Context(), raw, address, readBuffer)
+		conn, err := (&identity{key: oldKey}).startTLS(t.Context(), raw, address, nodeID(2), readBuffer)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -53,14 +53,14 @@ var (
 	// ErrBadKey says that the two sides do not share a key.
 	ErrBadKey = errors.New("keys do not match")
 	// ErrKeyAlone says that the other side refuses the TLS of a dialer that has a key and no certificates. It needs
-	// certificates, has no key, or runs release 0.13. Only DialOperator returns it: a node then dials in clear text.
+	// certificates, or is no node. DialOperator also returns it for a node without a key.
 	ErrKeyAlone = errors.New("the other side does not accept a key alone")
 	// ErrNewerVersion says that the other side speaks a newer major version
 	// than the refusing one can read.
 	ErrNewerVersion = errors.New("newer protocol version")
 	// ErrOlderVersion says that the other side is too old for this one. That side gets ErrNewerVersion.
 	// Gossip still admits such a node, because a node with Bootstrap that cannot join would found a second cluster.
-	ErrOlderVersion = errors.New("the other node runs release 0.11 or older, which cannot be in one cluster with this release")
+	ErrOlderVersion = errors.New("the other node runs release 0.13 or older, which cannot be in one cluster with this release")
 	// ErrStaleIncarnation says that a process is refused because of another one of
 	// the same node: that one had the same or a greater incarnation, as after a data
 	// directory was restored, or it still answers (ErrDuplicateNode).
@@ -76,4 +76,4 @@ var (
 )
 
 // OlderVersionRemedy tells an operator what to do about ErrOlderVersion.
-const OlderVersionRemedy = "run release 0.13 on all nodes first, or stop all nodes and start this release on their directories"
+const OlderVersionRemedy = "run release 0.14 on all nodes first, or stop all nodes and start this release on their directories"

@@ -26,7 +26,6 @@ type identity struct {
 
 	credentials *credentials // from which the keys and tls come
 	tls         *tls.Config  // for a dialer; nil: it uses no certificates
-	clearText   bool         // for a dialer: the listener has refused keyTLS
 	keyOptional bool         // a listener also admits nodes without a key
 	proven      []byte       // set by the handshake: the key that both sides have proven
 
@@ -65,9 +64,6 @@ func (me *identity) dialHandshake(rw io.ReadWriter, target id.Node, p purpose, i
 	}
 	var challenge []byte
 	if h.keyed && r.kind == recordChallenge {
-		if me.clearText && r.minor() >= encryptsSince {
-			return remote, errDowngrade
-		}
 		challenge = r.raw
 		mac := me.proof(me.key, "dialer", sent, challenge)
 		if r, err = exchange(rw, appendRecord(nil, recordProof, mac)); err != nil {

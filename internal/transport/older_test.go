@@ -2,14 +2,18 @@ package transport
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
 	"io"
 	"log/slog"
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
 // recordOf returns a record as a release with that minor version writes it.
@@ -23,7 +27,7 @@ func recordOf(minor byte, kind recordKind, body []byte) []byte {
 func TestOlderDialerIsRefused(t *testing.T) {
 	t.Parallel()
 	h := hello{cluster: clusterID(1), from: nodeID(2), target: nodeID(1), incarnation: 1, purpose: purposeCalls}
-	for minor, isRefused := range map[byte]bool{1: true, 3: true, 4: false} {
+	for minor, isRefused := range map[byte]bool{1: true, 4: true, 5: false} {
 		synctest.Test(t, func(t *testing.T) {
 			c, events := memCluster(t, newMemNetwork()), newRecorder()
 			var log bytes.Buffer
@@ -57,11 +61,11 @@ func TestOlderListenerIsRefused(t *testing.T) {
 	for name, test := range map[string]struct {
 		key, answer []byte
 	}{
-		"a welcome":   {nil, recordOf(3, recordWelcome, w.append(nil))},
-		"a refusal":   {nil, recordOf(3, recordRefuse, notReady.append(nil))},
-		"a challenge": {[]byte("0123456789abcdef"), recordOf(3, recordChallenge, make([]byte, nonceSize))},
+		"a welcome":   {nil, recordOf(4, recordWelcome, w.append(nil))},
+		"a refusal":   {nil, recordOf(4, recordRefuse, notReady.append(nil))},
+		"a challenge": {[]byte("0123456789abcdef"), recordOf(4, recordChallenge, make([]byte, nonceSize))},
 	} {
-		me := identity{cluster: clusterID(1), node: nodeID(1), key: test.key, clearText: true}
+		me := identity{cluster: clusterID(1), node: nodeID(1), key: test.key}
 		listener := &script{Reader: bytes.NewReader(test.answer)}
 		_, err := me.dialHandshake(listener, nodeID(2), purposeCalls, 0)
 		if !errors.Is(err, ErrOlderVersion) || !IsRejection(err) || !strings.Contains(err.Error(), OlderVersionRemedy) {
@@ -71,4 +75,37 @@ func TestOlderListenerIsRefused(t *testing.T) {
 			t.Errorf("%s: the dialer has sent %d records, want only its hello", name, sent)
 		}
 	}
+}
+
+// A listener of release 0.13 refuses the key's TLS, and would accept a handshake in clear text.
+func TestNoDialFallsBackToClearTextForAnOlderListener(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, a, relay := keyedPair(t, 3)
+		address := standIn(t, c, func(raw net.Conn) {
+			if _, refused := refuseTLS(raw, 4); !refused {
+				t.Error("a connection begins in clear text")
+			}
+		})
+		p, err := a.locate(nodeID(2))
+		if err != nil {
+			t.Fatal(err)
+		}
+		expectRefusal := func(way string, err error) {
+			if !errors.Is(err, ErrOlderVersion) || !strings.Contains(err.Error(), OlderVersionRemedy) {
+				t.Errorf("%s: %v", way, err)
+			}
+		}
+		dial := func(via id.Node) error {
+			_, err := a.connectVia(t.Context(), p, via, purposeFetch)
+			return err
+		}
+		expectRefusal("directly", dial(direct))
+		expectRefusal("through a relay", dial(relay.cfg.Node))
+		p.detour.Store(&endpoint{address, address})
+		expectRefusal("by a detour", dial(direct))
+		expectRefusal("in a greeting", a.Greet(t.Context(), nodeID(2), address, func(ctx context.Context) (net.Conn, error) {
+			return a.cfg.Network.Dial(ctx, address)
+		}))
+	})
 }

@@ -33,7 +33,7 @@ func DialOperator(ctx context.Context, address string, config *tls.Config, key [
 	stop := context.AfterFunc(ctx, func() { closeQuietly(raw) })
 	me := &identity{key: key, tls: config}
 	_, _ = rand.Read(me.nonce[:]) // it never fails
-	c, err := me.startTLS(ctx, raw, address, readBuffer)
+	c, err := me.startTLS(ctx, raw, address, id.Node{}, readBuffer)
 	if err == nil {
 		_, err = me.dialHandshake(c, id.Node{}, purposeOperator, 0)
 	}

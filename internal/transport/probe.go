@@ -2,7 +2,6 @@ package transport
 
 import (
 	"context"
-	"fmt"
 	"net"
 
 	"github.com/copycat-replication/copycat/id"
@@ -21,8 +20,8 @@ func (t *Transport) Probe(ctx context.Context, to id.Node) error {
 }
 
 // Greet completes one handshake with a node over connections that dial makes to address. Unlike Introduce, it tries
-// no relay and no other address, and changes nothing about the peer. If it has dialed again in clear text, an error
-// includes the ErrKeyAlone of the first attempt. Only ctx limits the wait, because the caller decides what silence means.
+// no relay and no other address, and changes nothing about the peer. Only ctx limits the wait, because the
+// caller decides what silence means.
 func (t *Transport) Greet(ctx context.Context, node id.Node, address string, dial func(context.Context) (net.Conn, error)) error {
 	if !t.enter() {
 		return ErrClosed
@@ -33,18 +32,11 @@ func (t *Transport) Greet(ctx context.Context, node id.Node, address string, dia
 		return err
 	}
 	t.tagAddress(me)
-	var failure error
-	c, err := me.orClearText(func() (c *conn, _ error) {
-		raw, err := dial(ctx)
-		if err == nil {
-			c, err = t.shakeHandsUntil(ctx, me, raw, address, node, purposeFetch)
-		}
-		if failure != nil && err != nil {
-			err = fmt.Errorf("%w; in clear text: %w", failure, err)
-		}
-		failure = err
-		return c, err
-	})
+	raw, err := dial(ctx)
+	if err != nil {
+		return err
+	}
+	c, err := t.shakeHandsUntil(ctx, me, raw, address, node, purposeFetch)
 	if err == nil {
 		t.release(c.raw)
 	}

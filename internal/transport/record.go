@@ -20,7 +20,7 @@ const (
 	recordMagic  = "CPYC"
 	versionMajor = 1
 	versionMinor = 5
-	oldestMinor  = 4 // that of release 0.13
+	oldestMinor  = 5 // that of release 0.14
 	recordHeader = 10
 	maxRecord    = 1 << 10 // of a body
 )
@@ -240,9 +240,6 @@ type record struct {
 	body []byte
 	raw  []byte
 }
-
-// minor returns the minor version of the record's writer.
-func (r *record) minor() byte { return r.raw[5] }
 
 // readRecord reads a record. Of a newer major version it reads the first six
 // bytes only.

@@ -51,7 +51,7 @@ func (e tlsError) Unwrap() error { return e.cause }
 // IsRejection reports whether a handshake failed because one side does not accept the other.
 func IsRejection(err error) bool {
 	versionsDiffer := errors.Is(err, ErrNewerVersion) || errors.Is(err, ErrOlderVersion)
-	if versionsDiffer || errors.Is(err, ErrBadKey) || errors.Is(err, ErrWrongCluster) || errors.Is(err, errDowngrade) {
+	if versionsDiffer || errors.Is(err, ErrBadKey) || errors.Is(err, ErrWrongCluster) {
 		return true
 	}
 	if op, ok := errors.AsType[*net.OpError](err); ok {

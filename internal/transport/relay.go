@@ -34,10 +34,6 @@ func (t *Transport) connectThrough(ctx context.Context, me *identity, via, to id
 	if !ok {
 		return nil, fmt.Errorf("%w: %s", ErrUnknownNode, to)
 	}
-	return me.orClearText(func() (*conn, error) { return t.shakeHandsThrough(ctx, me, via, to, address, use) })
-}
-
-func (t *Transport) shakeHandsThrough(ctx context.Context, me *identity, via, to id.Node, address string, use purpose) (*conn, error) {
 	raw, err := t.openTunnel(ctx, via, to)
 	// Not wrapped: ErrRefused or a refusal would be taken for the destination's.
 	if IsRejection(err) {

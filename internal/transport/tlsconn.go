@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"bytes"
 	"crypto/tls"
 	"net"
 	"sync"
@@ -15,7 +16,8 @@ import (
 // recordBuffer is the connection under TLS.
 type recordBuffer struct {
 	net.Conn
-	in *bufio.Reader
+	in    *bufio.Reader
+	plain []byte // the record with which a node without TLS has answered the handshake
 
 	mu      sync.Mutex // reading can make TLS write an alert
 	gathers bool       // false during TLS's handshake, whose writes pass through
@@ -27,7 +29,13 @@ func newRecordBuffer(c net.Conn, readSize int) *recordBuffer {
 }
 
 // Read implements net.Conn.
-func (r *recordBuffer) Read(b []byte) (int, error) { return r.in.Read(b) }
+func (r *recordBuffer) Read(b []byte) (int, error) {
+	n, err := r.in.Read(b)
+	if !r.gathers && bytes.HasPrefix(b[:n], []byte(recordMagic)) {
+		r.plain = bytes.Clone(b[:n])
+	}
+	return n, err
+}
 
 // Write never waits after the handshake. So a reader never blocks with TLS's lock for writes, and an alert goes out
 // only with the next write, if there is one.

@@ -45,7 +45,7 @@ func (s situation) objectionsThere() (reasons []string) {
 		case u.InDoubt:
 			doubts = append(doubts, fmt.Sprintf("node %s in another data center may be running (%s)", u.Node, u.Cause))
 		case u.TooOld:
-			tooOld = append(tooOld, fmt.Sprintf("node %s in another data center runs release 0.11 or older", u.Node))
+			tooOld = append(tooOld, fmt.Sprintf("node %s in another data center runs release 0.13 or older", u.Node))
 		default:
 			runs = append(runs, fmt.Sprintf("node %s in another data center runs, although this one cannot connect to it (%s)", u.Node, u.Cause))
 		}

@@ -79,11 +79,6 @@ func isAnswer(err error) bool {
 
 // foundNobody lists the failures which show that the node is not at its address. All others are doubts.
 func (v visit) foundNobody() bool {
-	isOtherNode := errors.Is(v.err, transport.ErrWrongNode) || errors.Is(v.err, transport.ErrWrongCluster)
-	if errors.Is(v.err, transport.ErrKeyAlone) {
-		// A node that requires certificates rejects the key's TLS, and then hangs up on clear text.
-		return isOtherNode || rpc.IsOtherProtocol(v.err)
-	}
 	switch v.ended {
 	case proxying:
 		return v.timedOut
@@ -92,6 +87,7 @@ func (v visit) foundNobody() bool {
 	case greeting:
 		// An ingress without a backend accepts the connection and closes it.
 		hungUp := errors.Is(v.err, io.EOF) || errno.Is(v.err, syscall.ECONNRESET, syscall.EPIPE)
+		isOtherNode := errors.Is(v.err, transport.ErrWrongNode) || errors.Is(v.err, transport.ErrWrongCluster)
 		isOtherServer := rpc.IsOtherProtocol(v.err) || errors.Is(v.err, transport.ErrOtherProtocol)
 		return v.timedOut || hungUp || isOtherNode || isOtherServer
 	default:

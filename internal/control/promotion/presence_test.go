@@ -38,7 +38,7 @@ func TestPresence(t *testing.T) {
 		"at its remembered address":  {sighting{visit: failedIn(locating, noSuchHost).visit}, answering},
 		"only gossip":                {sighting{gossips: true, call: silence, visit: silentIn(dialing).visit}, running},
 		"gossip beside a rejection":  {sighting{gossips: true, call: alert, visit: failedIn(greeting, alert).visit}, running},
-		"an older version":           {failedIn(greeting, errors.Join(transport.ErrKeyAlone, transport.ErrOlderVersion)), running},
+		"an older version":           {failedIn(greeting, transport.ErrOlderVersion), running},
 		"a newer version":            {failedIn(greeting, transport.ErrNewerVersion), running},
 		"a stale incarnation":        {called(transport.ErrStaleIncarnation), running},
 		"no such host":               {failedIn(locating, noSuchHost), inDoubt},
@@ -67,9 +67,9 @@ func TestPresence(t *testing.T) {
 		"a web server":               {sighting{call: webServer, visit: failedIn(greeting, webServer).visit}, lost},
 		"a web server, without TLS":  {failedIn(greeting, transport.ErrOtherProtocol), lost},
 		"a corrupt handshake":        {failedIn(greeting, transport.ErrMalformed), inDoubt},
-		"a key, to certificates":     {failedIn(greeting, errors.Join(transport.ErrKeyAlone, alert, io.EOF)), inDoubt},
-		"a key, to a web server":     {failedIn(greeting, errors.Join(transport.ErrKeyAlone, webServer, io.EOF)), lost},
-		"a key, to another node":     {failedIn(greeting, errors.Join(transport.ErrKeyAlone, plainNode, transport.ErrWrongCluster)), lost},
+		"a key, to certificates":     {failedIn(greeting, errors.Join(transport.ErrKeyAlone, alert)), inDoubt},
+		"a key, to a web server":     {failedIn(greeting, errors.Join(transport.ErrKeyAlone, webServer)), lost},
+		"a key, to a cut refusal":    {failedIn(greeting, errors.Join(transport.ErrKeyAlone, plainNode)), inDoubt},
 	} {
 		got, cause := c.judge()
 		if needsCause := got == running || got == inDoubt; got != c.want || needsCause != (cause != "") {

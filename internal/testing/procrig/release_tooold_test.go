@@ -16,8 +16,7 @@ import (
 )
 
 // tooOld is the newest release that this build refuses. The gate does not build it.
-// Its tests use no key: that release does not understand gossip over TLS, so the nodes would not even see each other.
-var tooOld = &variant{commit: released.Commit("0.11"), pkg: lastRelease.pkg}
+var tooOld = &variant{commit: released.Commit("0.13"), pkg: lastRelease.pkg}
 
 func awaitLog(n *Node, text string) {
 	n.rig.t.Helper()
@@ -41,7 +40,7 @@ func clusterOf(n *Node) string {
 func TestTooOldReleaseIsRefused(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, tooOld)
-	r, s, subs := begin(t, Options{Insecure: true, Complaints: []string{"health condition raised"}}, func(r *Rig) {
+	r, s, subs := begin(t, Options{SharedKey: true, Complaints: []string{"health condition raised"}}, func(r *Rig) {
 		for _, n := range r.Nodes {
 			n.Binary = old
 		}
@@ -94,7 +93,7 @@ func TestTooOldReleaseBlocksAPromotion(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, tooOld)
 	t.Parallel()
-	r := New(t, Options{Insecure: true, DataCenters: []string{"dc1", "dc2"}, Complaints: []string{"health condition raised"}, Seed: newSeed()})
+	r := New(t, Options{SharedKey: true, DataCenters: []string{"dc1", "dc2"}, Complaints: []string{"health condition raised"}, Seed: newSeed()})
 	u := &upgrade{t: t, rig: r}
 	primary, standby := r.Nodes[0], r.Nodes[1]
 	primary.Binary, standby.Binary = old, old
