@@ -31,11 +31,11 @@ type fleet struct {
 
 func newFleet(self id.Node, own identity, live map[id.Node]member, salt maphash.Seed) *fleet {
 	f := &fleet{
-		self: self, isPod: own.nonVoting && own.servesPods,
+		self: self, isPod: own.nonVoting,
 		rank: make(map[id.Node]int), podAt: make(map[netip.AddrPort]id.Node), otherAt: make(map[netip.AddrPort]bool),
 	}
 	for node, m := range live {
-		takesEnvelopes := m.identity.servesPods && m.identity.transportPort == int(m.address.Port())
+		takesEnvelopes := m.identity.transportPort == int(m.address.Port())
 		if takesEnvelopes && m.identity.nonVoting {
 			f.ring, f.podAt[m.address] = append(f.ring, hop{node, m.address}), node
 			continue

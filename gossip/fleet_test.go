@@ -15,7 +15,7 @@ import (
 func fleetMember(n int, nonVoting bool, dataCenter string) member {
 	return member{
 		address:  netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, byte(n >> 8), byte(n)}), podPort),
-		identity: identity{transportPort: podPort, nonVoting: nonVoting, servesPods: true, dataCenter: dataCenter},
+		identity: identity{transportPort: podPort, nonVoting: nonVoting, dataCenter: dataCenter},
 	}
 }
 
@@ -58,10 +58,9 @@ func TestRingReachesEveryPodThroughFewStreams(t *testing.T) {
 
 func TestPodChoosesItsForwarder(t *testing.T) {
 	t.Parallel()
-	near, far, old, twoPorts, pod := testNode(1), testNode(2), testNode(3), testNode(4), testNode(5)
+	near, far, twoPorts, pod := testNode(1), testNode(2), testNode(4), testNode(5)
 	live := map[id.Node]member{near: fleetMember(1, false, "Oslo"), far: fleetMember(2, false, "lima"), pod: fleetMember(5, true, "lima")}
-	live[old] = member{address: fleetMember(3, false, "").address, identity: identity{transportPort: podPort, dataCenter: "oslo"}}
-	live[twoPorts] = member{address: fleetMember(4, false, "").address, identity: identity{servesPods: true, dataCenter: "oslo"}}
+	live[twoPorts] = member{address: fleetMember(4, false, "").address, identity: identity{dataCenter: "oslo"}}
 	f := newFleet(testNode(0), fleetMember(0, true, "oslo").identity, live, maphash.MakeSeed())
 	var avoided []id.Node
 	for _, want := range []id.Node{near, far, pod} {
@@ -177,22 +176,6 @@ func TestPodThatIsCutFromVotingNodesGetsItsPackets(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		p.exchangePackets(pods)
 		check()
-	})
-}
-
-// Release 0.13 would hand an envelope to memberlist.
-func TestPodsSendNoEnvelopeToAnOlderRelease(t *testing.T) {
-	withPods(t, false, func(p *pods) {
-		_, pods := p.fleet(1, 2, nil)
-		old := pods[1]
-		old.restate(time.Second, func(i *identity) { i.servesPods = false })
-		time.Sleep(10 * time.Second)
-		if !pings(pods[0], old) || !slices.Contains(streamsOf(pods[0]), old.address()) {
-			p.t.Error("no packet goes directly to the older pod")
-		}
-		if voters := pods[0].confidants(); len(voters) > 0 {
-			p.t.Error("a pod would leave without waiting for its broadcasts")
-		}
 	})
 }
 

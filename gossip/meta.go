@@ -34,7 +34,6 @@ type identity struct {
 	name          string
 	security      security.Posture
 	upgrade       string
-	servesPods    bool // it understands envelopes (forward.go) and farewells (pods.go); release 0.13 does not
 }
 
 func (m identity) encode() ([]byte, error) {
@@ -43,7 +42,7 @@ func (m identity) encode() ([]byte, error) {
 		DataCenter: m.dataCenter, Rack: m.rack, Capacity: m.capacity, Version: m.version, Leaving: m.leaving,
 		NonVoting: m.nonVoting || m.drained, Drained: m.drained, Name: m.name,
 		KeyStage: uint32(m.security.Key), TlsStage: uint32(m.security.TLS),
-		Upgrade: []byte(m.upgrade[:min(len(m.upgrade), maxUpgrade)]), ServesPods: m.servesPods,
+		Upgrade: []byte(m.upgrade[:min(len(m.upgrade), maxUpgrade)]), ServesPods: true,
 	}
 	b := encode(&w, formatVersion)
 	if len(b) > memberlist.MetaMaxSize {
@@ -75,7 +74,7 @@ func decodeIdentity(b []byte) (identity, error) {
 		dataCenter: w.DataCenter, rack: w.Rack, capacity: w.Capacity, version: w.Version, leaving: w.Leaving,
 		nonVoting: w.NonVoting && !w.Drained, drained: w.Drained, name: w.Name,
 		security: security.Posture{Key: decodeStage(w.KeyStage), TLS: decodeStage(w.TlsStage)},
-		upgrade:  string(w.Upgrade), servesPods: w.ServesPods,
+		upgrade:  string(w.Upgrade),
 	}, nil
 }
 

@@ -64,16 +64,10 @@ func (g *Gossip) catchUp() {
 	}
 }
 
-// confidants returns the voting nodes that a pod tells of its leave. There are none beside a node of release 0.13,
-// which learns of a leave only from broadcasts.
+// confidants returns the voting nodes that a pod tells of its leave.
 func (g *Gossip) confidants() []netip.AddrPort {
 	if !g.config.NonVoting {
 		return nil
-	}
-	for _, m := range g.tracker.liveMembers() {
-		if !m.identity.servesPods {
-			return nil
-		}
 	}
 	return g.someVoters(atOnce)
 }

@@ -95,7 +95,7 @@ func newGossip(config Config) *Gossip {
 		incarnation: config.Incarnation, transportPort: config.TransportPort, host: config.AdvertiseHost,
 		dataCenter: config.DataCenter, rack: config.Rack, capacity: config.Capacity, version: config.Version,
 		nonVoting: config.NonVoting, drained: config.Drained && !config.NonVoting, name: config.Name, security: config.Security,
-		upgrade: config.Upgrade, servesPods: true,
+		upgrade: config.Upgrade,
 	}})
 	g.conflicts.timing, g.conflicts.seen = g.timing, make(map[conflictKey]sighting)
 	g.adapter = &logAdapter{logger: g.log}

@@ -38,9 +38,6 @@ func (h *Host) Alter(ctx context.Context, s id.Structure, change api.OptionsChan
 	if _, err := h.askGroup(ctx, s, hints, wire.MethodAlter, req, &resp); err != nil {
 		return api.Options{}, fmt.Errorf("alter structure %s: %w", s, err)
 	}
-	if b := resp.Blockers; b != nil { // a leader of release 0.13 surveys the members before every raise
-		return api.Options{}, &api.UpgradeError{Structure: s, Nodes: b.OldNodes, Unknown: b.UnknownNodes}
-	}
 	return DecodeOptions(resp.Options), nil
 }
 

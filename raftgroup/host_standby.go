@@ -68,10 +68,9 @@ func (h *Host) askStandby(ctx context.Context, s id.Structure, hints []id.Node, 
 	return resp, err
 }
 
-// serveStandby turns every error into ErrBusy, because release 0.13 takes any other for a leader that is too old.
 func (srv rpcServer) serveStandby(ctx context.Context, request []byte) (wire.ProtoMessage, error) {
 	env := srv.host.env
-	body, err := serveReplica(srv, request, func(g *replica.Replica, req *grouppb.StandbyRequest) (wire.ProtoMessage, error) {
+	return serveReplica(srv, request, func(g *replica.Replica, req *grouppb.StandbyRequest) (wire.ProtoMessage, error) {
 		waiting, cancel := env.Tasks.Within(ctx, env.CallTimeout/5)
 		defer cancel()
 		for {
@@ -82,8 +81,4 @@ func (srv rpcServer) serveStandby(ctx context.Context, request []byte) (wire.Pro
 			_, _ = a.Advanced.Await(waiting, env.Tasks) // the next answer is current in any case
 		}
 	})
-	if err != nil {
-		return nil, &wire.RemoteError{Kind: api.ErrBusy, Text: err.Error()}
-	}
-	return body, nil
 }

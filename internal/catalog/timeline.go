@@ -100,7 +100,7 @@ func (e *env) pin(ctx context.Context) context.Context {
 }
 
 // checkPin keeps a command that was decided in an abandoned history from being retried in the next timeline. The
-// catalog's machine cannot refuse it, because release 0.13 applies the same log.
+// catalog's machine cannot refuse it, because the last release applies the same log.
 func (e *env) checkPin(ctx context.Context, c command) error {
 	switch c.(type) {
 	case updateCommand, deleteCommand:

@@ -18,6 +18,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
+	"google.golang.org/protobuf/encoding/protowire"
 )
 
 // streamContents is what testdata/streams has printed for one structure.
@@ -77,7 +78,7 @@ func TestStreamsFixtureHasEmptySnapshotAndPoll(t *testing.T) {
 		if writerOf(fixture).Level >= 6 { // polls and their stateless announcements ended with release 0.13
 			return
 		}
-		if !slices.ContainsFunc(stream.announcements, func(a *grouppb.SnapshotAnnounce) bool { return a.Stateless }) {
+		if !slices.ContainsFunc(stream.announcements, hasField(statelessField)) {
 			t.Errorf("no announcement in the stream's log is stateless: %v", stream.announcements)
 		}
 
@@ -85,8 +86,8 @@ func TestStreamsFixtureHasEmptySnapshotAndPoll(t *testing.T) {
 		if polled.record.Snapshot.Index != 0 || len(polled.announcements) > 0 {
 			t.Errorf("the poll has ended with a snapshot: %v", polled.announcements)
 		}
-		hasPoll := slices.ContainsFunc(polled.requests, func(r *grouppb.SnapshotRequest) bool { return r.Poll })
-		hasAnswer := slices.ContainsFunc(polled.requests, func(r *grouppb.SnapshotRequest) bool { return r.Session == 0 && r.Empty != nil })
+		hasPoll := slices.ContainsFunc(polled.requests, hasField(pollField))
+		hasAnswer := slices.ContainsFunc(polled.requests, hasField(emptyAnswerField))
 		if !hasPoll || !hasAnswer {
 			t.Errorf("the log lacks a poll or an answer to it: %v", polled.requests)
 		}
@@ -97,8 +98,23 @@ func TestStreamsFixtureHasEmptySnapshotAndPoll(t *testing.T) {
 type storedReplica struct {
 	number        uint64 // of its group in the WAL
 	record        raftgroup.ReplicaRecord
-	requests      []*grouppb.SnapshotRequest
-	announcements []*grouppb.SnapshotAnnounce
+	requests      [][]byte // each an encoded grouppb.SnapshotRequest
+	announcements [][]byte // each an encoded grouppb.SnapshotAnnounce
+}
+
+// These fields are reserved in group.proto, so the generated code skips them.
+const statelessField, pollField, emptyAnswerField protowire.Number = 4, 4, 5
+
+func hasField(want protowire.Number) func(message []byte) bool {
+	return func(message []byte) bool {
+		for {
+			number, _, size := protowire.ConsumeField(message)
+			if size < 0 || number == want {
+				return size >= 0
+			}
+			message = message[size:]
+		}
+	}
 }
 
 func readStoredReplica(t *testing.T, dir, name string) storedReplica {
@@ -126,13 +142,11 @@ func (r *storedReplica) add(t *testing.T, entry []byte) {
 	}
 	switch kind, body := entry[1], entry[headerSize:]; kind {
 	case kindRequest:
-		request := new(grouppb.SnapshotRequest)
-		must(t, request.Unmarshal(body))
-		r.requests = append(r.requests, request)
+		must(t, new(grouppb.SnapshotRequest).Unmarshal(body))
+		r.requests = append(r.requests, body)
 	case kindAnnounce:
-		announcement := new(grouppb.SnapshotAnnounce)
-		must(t, announcement.Unmarshal(body))
-		r.announcements = append(r.announcements, announcement)
+		must(t, new(grouppb.SnapshotAnnounce).Unmarshal(body))
+		r.announcements = append(r.announcements, body)
 	}
 }
 

@@ -29,9 +29,7 @@ func (s *Session) dueRefusal(g *Replica) *grouppb.SnapshotRefusal {
 		}
 	case g.store.refusals.IsRefused(g.state):
 	case failed >= request.Index, s.port.HasSkippedMake(request.Index) && g.snaps.Unannounced().Maker != session:
-		// A leader of release 0.13 asks again every two seconds for as long as refusals say that the copy is incomplete.
-		isNews := s.port.DeclinedMake() == request.Index && !g.store.refusals.HasRefused(session)
-		return &grouppb.SnapshotRefusal{Session: session, Index: request.Index, Incomplete: isNews}
+		return &grouppb.SnapshotRefusal{Session: session, Index: request.Index, Incomplete: s.port.DeclinedMake() == request.Index}
 	}
 	return nil
 }

@@ -128,10 +128,9 @@ func (r *Requests) Send(k *Keeper, producer uint64, turn Turn, lastIndex uint64,
 	return []Action{Request{request}}
 }
 
-// NewRequest returns a request for a snapshot. Every replica takes a required one. Release 0.13 would force that out of
-// an incomplete copy, unless it is marked as dispensable.
+// NewRequest returns a request for a snapshot. Every replica takes a required one.
 func NewRequest(producer uint64, attempt uint32, required bool) *grouppb.SnapshotRequest {
-	return &grouppb.SnapshotRequest{Session: producer, Attempt: attempt, Required: required, Dispensable: required}
+	return &grouppb.SnapshotRequest{Session: producer, Attempt: attempt, Required: required}
 }
 
 // Announced learns how long snapshots take. One that comes after the next request shows a producer that is slow, and not

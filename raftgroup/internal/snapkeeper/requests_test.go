@@ -39,12 +39,11 @@ func (s *script) expectNextRound(want time.Time) {
 	}
 }
 
-// Release 0.13 would force a required snapshot out of an incomplete copy, unless it is dispensable.
-func TestWantedSnapshotIsRequiredOnceAndDispensable(t *testing.T) {
+func TestWantedSnapshotIsRequiredOnce(t *testing.T) {
 	s := newScript(t, "aaa", 1)
 	s.requests.Want()
 	s.check(s.requests.IsWanted() && s.requests.IsNeeded(s.state(), &s.keeper), "a snapshot is needed")
-	s.expect(s.send(), "ask 1 (required) (dispensable)")
+	s.expect(s.send(), "ask 1 (required)")
 	s.expect(s.send(), "ask 1")
 }
 

@@ -230,7 +230,7 @@ func (s *script) describe(action Action) string {
 		return "announce " + s.name(r.Ref.Index) + textIf(r.Optional != nil, " as optional")
 	case Request:
 		r := a.Record
-		return fmt.Sprint("ask ", r.Session) + textIf(r.Required, " (required)") + textIf(r.Dispensable, " (dispensable)")
+		return fmt.Sprint("ask ", r.Session) + textIf(r.Required, " (required)")
 	}
 	return ""
 }

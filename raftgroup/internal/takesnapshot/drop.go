@@ -20,10 +20,7 @@ import (
 // or catching up needs the older snapshot and the log until then, and repeated calls would make it begin anew forever.
 // Afterwards each join starts from the new snapshot, so the second pass finds all older copies on the nodes that answer.
 
-var (
-	errCannotDrop = errors.New("runs a release that cannot drop its older snapshot and log")
-	errLeftovers  = errors.New("keeps older copies outside a replica")
-)
+var errLeftovers = errors.New("keeps older copies outside a replica")
 
 // prepareDrop returns the nodes to check, and what the call wants of them. It begins the second pass when that is due.
 func (t *taking) prepareDrop(view *grouppb.TakeSnapshotResponse) (nodes []id.Node, task string) {
@@ -73,7 +70,7 @@ func (t *taking) askToDrop(ctx context.Context, node id.Node, through uint64) er
 	case resp.Refusal != "":
 		return fmt.Errorf("%w: %s", errLeftovers, resp.Refusal)
 	case !resp.Dropped:
-		return errCannotDrop
+		return errors.New("has not confirmed that it has dropped its older copies")
 	}
 	return nil
 }

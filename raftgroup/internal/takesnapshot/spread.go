@@ -83,10 +83,9 @@ func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse,
 		}
 		hasStalled := now.Sub(progressAt) >= limit
 		for _, p := range probes {
-			isFutile := t.isAway(p.node) || errors.Is(p.keeps, errCannotDrop)
 			if t.isDone(p) {
 				t.checked[p.node] = nil
-			} else if ended == nil && (isFutile || hasStalled) {
+			} else if ended == nil && (t.isAway(p.node) || hasStalled) {
 				t.checked[p.node] = p.cause()
 			}
 		}

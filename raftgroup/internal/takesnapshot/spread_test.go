@@ -35,7 +35,7 @@ type member struct {
 	dead          bool          // likewise, and gossip knows that
 	joinsAt       time.Duration // it is no member before
 	dropsAt       time.Duration // its older log is in use until then
-	ignoresDrop   bool          // as release 0.13 does
+	ignoresDrop   bool          // it answers without a confirmation
 	seedsUntil    time.Duration // until then it has no replica, and fetches an older snapshot
 	isEmpty       bool          // it has no replica, and no files
 	isOld         bool          // likewise, and it runs release 0.14
@@ -192,11 +192,11 @@ func TestDropOlderNeedsEachMembersWord(t *testing.T) {
 		takes   time.Duration
 		named   int // the index of the member in the error, or -1
 	}{
-		"all drop at once":           {[]member{{}, {}}, 0, -1},
-		"one fetches first":          {[]member{{}, {holdsAt: 5 * s, dropsAt: 8 * s}}, 8 * s, -1},
-		"a backup reads the log":     {[]member{{dropsAt: 20 * s}, {}}, 20 * s, -1},
-		"the informant keeps it":     {[]member{{dropsAt: never}, {}}, fetchPatience, 0},
-		"a member runs release 0.13": {[]member{{}, {ignoresDrop: true}}, 0, 1},
+		"all drop at once":          {[]member{{}, {}}, 0, -1},
+		"one fetches first":         {[]member{{}, {holdsAt: 5 * s, dropsAt: 8 * s}}, 8 * s, -1},
+		"a backup reads the log":    {[]member{{dropsAt: 20 * s}, {}}, 20 * s, -1},
+		"the informant keeps it":    {[]member{{dropsAt: never}, {}}, fetchPatience, 0},
+		"a member does not confirm": {[]member{{}, {ignoresDrop: true}}, fetchPatience, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			g := &scriptedGroup{members: test.members, drop: true}
