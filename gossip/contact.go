@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 const (
@@ -71,12 +73,7 @@ func (g *Gossip) Join(ctx context.Context) (_ id.Cluster, err error) {
 }
 
 func (g *Gossip) pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(g.contacts.jitter(d)):
-		return nil
-	}
+	return pace.Sleep(ctx, g.contacts.jitter(d))
 }
 
 // joinAny contacts all addresses, some at a time, and returns when one has let
@@ -335,7 +332,7 @@ func (g *Gossip) contactLoop() {
 			g.log.Debug("looking for peers", "error", err)
 		}
 		if joined.IsZero() {
-			signal(g.contacts.unanswered)
+			wakeup.Send(g.contacts.unanswered)
 		}
 	}
 }

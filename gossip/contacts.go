@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 const (
@@ -73,16 +75,9 @@ func (c *contacts) init(peers, remembered []string, random *rand.Rand, now time.
 	}
 }
 
-func (c *contacts) wake() { signal(c.kick) }
+func (c *contacts) wake() { wakeup.Send(c.kick) }
 
-func (c *contacts) addressesChanged() { signal(c.dirty) }
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (c *contacts) addressesChanged() { wakeup.Send(c.dirty) }
 
 // heldAt notes that members hold this node to be at another address than it is. Like
 // movedTo it may run under memberlist's lock, and waits for nothing.
@@ -112,7 +107,7 @@ func (c *contacts) movedTo(address netip.AddrPort) {
 		c.moving[address.String()] = true
 	}
 	c.mu.Unlock()
-	signal(c.hurry)
+	wakeup.Send(c.hurry)
 }
 
 // takeMoves returns what movedTo noted, and forgets it.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 // memberlist sends packets to random members, so with a single port each pod would keep a stream to every other.
@@ -167,7 +168,7 @@ func (f *forwarder) receive(frame []byte, from net.Addr) {
 	default:
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		signal(f.receipts[e.number]) // nil, if it is late
+		wakeup.Send(f.receipts[e.number]) // nil, if it is late
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 const (
@@ -49,7 +50,7 @@ func (in *inbox) putMessage(b []byte) {
 		in.bytes += len(b)
 	}
 	in.mu.Unlock()
-	signal(in.kick)
+	wakeup.Send(in.kick)
 }
 
 func (in *inbox) putEvent(e nodeEvent) {
@@ -58,7 +59,7 @@ func (in *inbox) putEvent(e nodeEvent) {
 		in.events[e.node] = e
 	}
 	in.mu.Unlock()
-	signal(in.kick)
+	wakeup.Send(in.kick)
 }
 
 // putUpheld notes a verdict whose appeal has ended.
@@ -66,7 +67,7 @@ func (in *inbox) putUpheld(v *verdict) {
 	in.mu.Lock()
 	in.upheld = append(in.upheld, v)
 	in.mu.Unlock()
-	signal(in.kick)
+	wakeup.Send(in.kick)
 }
 
 // follow says that another memberlist counts from now on.
@@ -74,7 +75,7 @@ func (in *inbox) follow(list uint64) {
 	in.mu.Lock()
 	in.list = list
 	in.mu.Unlock()
-	signal(in.kick)
+	wakeup.Send(in.kick)
 }
 
 // putRefusal notes a refused node, to be logged once.
@@ -85,7 +86,7 @@ func (in *inbox) putRefusal(who, why string) {
 		in.refusals[who] = why
 	}
 	in.mu.Unlock()
-	signal(in.kick)
+	wakeup.Send(in.kick)
 }
 
 // contents is what take hands over.

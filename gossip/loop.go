@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 	"github.com/hashicorp/memberlist"
 )
 
@@ -111,7 +112,7 @@ func (t *tracker) takeEvent(e nodeEvent) {
 	m.identity, m.address, m.alive, m.list = e.identity, e.address, e.alive, e.list
 	m.silentAt = time.Time{}
 	if m.alive && !before.alive && !m.identity.nonVoting {
-		signal(t.voterAppeared)
+		wakeup.Send(t.voterAppeared)
 	}
 	t.contacts.moved(before, *m, now)
 	t.notifyLocked()

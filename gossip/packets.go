@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/sys/oneport"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/sys/vnet"
 )
 
@@ -120,10 +121,7 @@ func (p *packetStreams) carry(to netip.AddrPort, out *outbound) {
 			for len(queue) > 0 { // these are stale by now
 				<-queue
 			}
-			select {
-			case <-time.After(p.routes.timing.tick):
-			case <-p.ctx.Done():
-			}
+			_ = pace.Sleep(p.ctx, p.routes.timing.tick)
 		}
 		p.mu.Lock()
 		if more = len(queue) > 0 && p.ctx.Err() == nil; !more {

@@ -153,8 +153,7 @@ func newScout(c *memberlist.Config, dials *dialOnly, d *scoutDelegate, log *slog
 // plainError takes the only error out of the list, of several lines, that
 // memberlist makes of it.
 func plainError(err error) error {
-	var list *multierror.Error
-	if errors.As(err, &list) && len(list.Errors) == 1 {
+	if list, ok := errors.AsType[*multierror.Error](err); ok && len(list.Errors) == 1 {
 		return list.Errors[0]
 	}
 	return err

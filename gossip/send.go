@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 	"github.com/hashicorp/memberlist"
 )
 
@@ -47,7 +48,7 @@ func (t *tracker) finish(j job) {
 	defer t.mu.Unlock()
 	if j.answer {
 		delete(t.answering, j.node)
-		signal(t.inbox.kick) // another request may wait
+		wakeup.Send(t.inbox.kick) // another request may wait
 	} else {
 		delete(t.directory.asking, j.node)
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/sys/errno"
 	"github.com/copycat-replication/copycat/internal/sys/oneport"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/sys/vnet"
 	"github.com/copycat-replication/copycat/security"
 )
@@ -154,12 +155,10 @@ func (s *sockets) accept() {
 		conn, err := s.tcp.Accept()
 		if err != nil {
 			// Out of files, most likely: wait for some to close.
-			select {
-			case <-s.ctx.Done():
+			if pace.Sleep(s.ctx, 50*time.Millisecond) != nil {
 				return
-			case <-time.After(50 * time.Millisecond):
-				continue
 			}
+			continue
 		}
 		if sorted, ok := conn.(*oneport.Conn); ok && sorted.CarriesPackets() {
 			s.streamed.accept(conn)
@@ -183,12 +182,10 @@ func (s *sockets) receive() {
 	for {
 		n, from, err := s.udp.ReadFrom(buf)
 		if err != nil {
-			select {
-			case <-s.ctx.Done():
+			if pace.Sleep(s.ctx, 10*time.Millisecond) != nil {
 				return
-			case <-time.After(10 * time.Millisecond):
-				continue
 			}
+			continue
 		}
 		s.deliver(buf[:n], from)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // memberlist keeps a member alive over TCP when its packets are lost, but news then reach it only with
@@ -144,9 +145,7 @@ func (g *Gossip) checkUDP(node id.Node, m member) udpState {
 		_, err := g.list.Load().Ping(node.String(), net.UDPAddrFromAddrPort(m.address))
 		pinged <- err
 	}()
-	select {
-	case <-time.After(g.config.Profile.memberlist().ProbeTimeout):
-	case <-g.ctx.Done():
+	if pace.Sleep(g.ctx, g.config.Profile.memberlist().ProbeTimeout) != nil {
 		return udpFine
 	}
 	pingErr := <-pinged

@@ -95,7 +95,7 @@ func (i *Imported) AwaitVoters(ctx context.Context) (int, error) {
 	h := i.host
 	target := &healthTarget{foreign: true, lacks: "its first replica has not started"}
 	copiedAt := h.env.Clock.Now()
-	for pause := firstHealthPause; ; pause = min(2*pause, lastHealthPause/4) {
+	for range h.env.Backoff(ctx, firstHealthPause, lastHealthPause/4) {
 		if target.key.Incarnation == (id.Incarnation{}) {
 			target.key = i.group()
 		}
@@ -110,10 +110,11 @@ func (i *Imported) AwaitVoters(ctx context.Context) (int, error) {
 		if target.importing {
 			copiedAt = now
 		}
-		if now.Sub(copiedAt) >= votersPatience || h.env.Sleep(ctx, pause) != nil {
-			return target.voterCount, errors.New(target.lacks)
+		if now.Sub(copiedAt) >= votersPatience {
+			break
 		}
 	}
+	return target.voterCount, errors.New(target.lacks)
 }
 
 // group returns the replica's group. Its incarnation is zero until the replica has started.

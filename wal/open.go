@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -201,10 +202,7 @@ func (r *recovery) identify(numbers []uint64) error {
 
 // newIdentity begins a log.
 func (e *env) newIdentity() error {
-	source := e.opts.Entropy
-	if source == nil {
-		source = rand.Reader
-	}
+	source := cmp.Or(e.opts.Entropy, rand.Reader)
 	var id [8]byte
 	if _, err := io.ReadFull(source, id[:]); err != nil {
 		return fmt.Errorf("wal: identity of the log: %w", err)

@@ -157,8 +157,7 @@ func (w *writer) startSegmentLocked(size, need int64) error {
 	}
 	s, err := w.spares.newSegment(&head, size)
 	if err != nil {
-		var late *afterRenameError
-		if mayPass(err) && !errors.As(err, &late) {
+		if _, isLate := errors.AsType[*afterRenameError](err); mayPass(err) && !isLate {
 			err = fmt.Errorf("%w: new segment of %d bytes: %w", ErrDiskFull, size, err)
 			if !w.space.check() {
 				w.space.starved.Store(&starved{err, time.Now()})

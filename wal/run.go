@@ -4,6 +4,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 // idleSeal is how long nothing is written before the committer seals.
@@ -38,17 +40,11 @@ func (r *runners) init() {
 }
 
 func (r *runners) wake() {
-	select {
-	case r.work <- struct{}{}:
-	default:
-	}
+	wakeup.Send(r.work)
 }
 
 func (r *runners) wakeReclaim() {
-	select {
-	case r.reclaim <- struct{}{}:
-	default:
-	}
+	wakeup.Send(r.reclaim)
 }
 
 // sleep waits for a time, which may be none; false: the goroutines are to end.

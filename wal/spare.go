@@ -94,8 +94,7 @@ func (p *sparePool) newSegment(head *segmentHead, size int64) (*segment, error) 
 		if !errors.Is(err, vfs.ErrNoSpace) && !errors.Is(err, fs.ErrNotExist) {
 			return s, err // a disk that fails is not asked again with another file
 		}
-		var late *afterRenameError
-		if errors.As(err, &late) {
+		if _, isLate := errors.AsType[*afterRenameError](err); isLate {
 			return nil, err
 		}
 		p.logger.Warn("wal: freed segment is not used again", "file", sp.name, "error", err)

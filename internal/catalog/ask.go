@@ -184,7 +184,7 @@ func ask[T any](ctx context.Context, cl *client, one func(context.Context, id.No
 	}
 	defer cl.slots.release()
 	last, asked := fmt.Errorf("%w: gossip knows no holder", errNotHolder), false
-	for wait := askPause; ; wait = min(2*wait, maxAskPause) {
+	for range cl.backoff(ctx, askPause, maxAskPause) {
 		for _, node := range cl.holders() {
 			attempt, done := cl.tasks.Within(ctx, cl.cfg.CallTimeout)
 			got, err := one(attempt, node)
@@ -199,10 +199,8 @@ func ask[T any](ctx context.Context, cl *client, one func(context.Context, id.No
 				return zero, cl.unavailable(ctx, last)
 			}
 		}
-		if !cl.pause(ctx, cl.jitter(wait)) {
-			return zero, cl.unavailable(ctx, last)
-		}
 	}
+	return zero, cl.unavailable(ctx, last)
 }
 
 // unavailable says why a wait ended without an answer.

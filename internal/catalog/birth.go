@@ -395,9 +395,9 @@ func (cr *creator) startOn(node id.Node, genesis api.Genesis, born id.Incarnatio
 	defer cancel()
 	structure := genesis.Group.Structure
 	req := &catalogpb.StartRequest{Structure: structure[:], Token: genesis.Token[:], Birth: born.Birth, Recovery: born.Recovery}
-	for wait := birthPause; ; wait = min(2*wait, maxBirthPause) {
+	var err error
+	for range cr.backoff(ctx, birthPause, maxBirthPause) {
 		attempt, done := cr.tasks.Within(ctx, cr.cfg.CallTimeout)
-		var err error
 		if node == cr.cfg.Node {
 			err = cr.cfg.Engine.StartPrepared(attempt, genesis.Token, born)
 		} else {
@@ -407,11 +407,9 @@ func (cr *creator) startOn(node id.Node, genesis api.Genesis, born id.Incarnatio
 		if err == nil {
 			return true
 		}
-		if !cr.pause(ctx, cr.jitter(wait)) {
-			cr.log.Warn("replica not started; its node will ask the catalog", "structure", structure.String(), "peer", node.String(), "error", err)
-			return false
-		}
 	}
+	cr.log.Warn("replica not started; its node will ask the catalog", "structure", structure.String(), "peer", node.String(), "error", err)
+	return false
 }
 
 // discardAll removes what was prepared under a token that can never succeed.

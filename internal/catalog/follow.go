@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -335,10 +336,7 @@ func (f *follower) commit(ctx context.Context, c command) (Result, error) {
 	f.waiting[nonce] = w
 	f.outbox = append(f.outbox, outgoing{nonce: nonce, data: data})
 	f.mu.Unlock()
-	select {
-	case f.more <- struct{}{}:
-	default: // the follower has been told already
-	}
+	wakeup.Send(f.more)
 	defer func() {
 		f.mu.Lock()
 		delete(f.waiting, nonce)

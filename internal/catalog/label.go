@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -30,9 +31,7 @@ type Label struct {
 
 // Or fills in what l lacks from another label of the same structure.
 func (l Label) Or(other Label) Label {
-	if l.Name == "" {
-		l.Name = other.Name
-	}
+	l.Name = cmp.Or(l.Name, other.Name)
 	if l.Kind == "" {
 		l.Kind, l.Parent = other.Kind, other.Parent
 	}

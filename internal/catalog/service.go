@@ -6,11 +6,13 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
+	"iter"
 	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -42,9 +44,7 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
-	if c.Random == nil {
-		c.Random = rand.Reader
-	}
+	c.Random = cmp.Or(c.Random, rand.Reader)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -215,6 +215,15 @@ func (e *env) pause(ctx context.Context, d time.Duration) bool {
 	defer cancel()
 	_ = e.tasks.Await(wait, nil) // ends with the time, or with ctx
 	return ctx.Err() == nil
+}
+
+// backoff is pace.Backoff on the service's clock, with jitter.
+func (e *env) backoff(ctx context.Context, first, longest time.Duration) iter.Seq[int] {
+	sleep := func(ctx context.Context, d time.Duration) error {
+		e.pause(ctx, e.jitter(d))
+		return ctx.Err()
+	}
+	return pace.Clock(sleep).Backoff(ctx, first, longest)
 }
 
 // random fills b.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/boolean"
 )
 
 // Leaders returns the voters of a structure in the order in which they should
@@ -26,7 +27,7 @@ func Leaders(structure id.Structure, voters []id.Node, nodes []Node, opt Options
 		}
 	}
 	slices.SortFunc(able, func(a, b candidate) int {
-		return cmp.Or(preferredFirst(a.prefers(opt), b.prefers(opt)), a.draw.compare(b.draw), a.ID.Compare(b.ID))
+		return cmp.Or(boolean.Compare(b.prefers(opt), a.prefers(opt)), a.draw.compare(b.draw), a.ID.Compare(b.ID))
 	})
 	order := make([]id.Node, 0, len(able))
 	for _, n := range able {
@@ -38,14 +39,4 @@ func Leaders(structure id.Structure, voters []id.Node, nodes []Node, opt Options
 // prefers reports whether the structure's leader should be in the node's data center.
 func (n Node) prefers(opt Options) bool {
 	return opt.PreferredDataCenter != "" && SameDataCenter(n.DataCenter, opt.PreferredDataCenter)
-}
-
-func preferredFirst(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return -1
-	}
-	return 1
 }

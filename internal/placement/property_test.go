@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/boolean"
 	"pgregory.net/rapid"
 )
 
@@ -274,7 +275,7 @@ func TestLeadersKeepTheirOrder(t *testing.T) {
 		}
 		known := byID(nodes)
 		if !slices.IsSortedFunc(order, func(a, b id.Node) int {
-			return preferredFirst(known[a].prefers(opt), known[b].prefers(opt))
+			return boolean.Compare(known[b].prefers(opt), known[a].prefers(opt))
 		}) {
 			rt.Fatalf("%v: the preferred data center does not come first", order)
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/sys/vnet"
 )
 
@@ -96,7 +97,7 @@ func (p *peer) choosePath() {
 		passed := make(chan int, len(paths))
 		for i, on := range paths {
 			probes.Go(func() {
-				if (i == 0 || sleep(ctx, p.patience()/2)) && p.carries(ctx, on) {
+				if (i == 0 || pace.Sleep(ctx, p.patience()/2) == nil) && p.carries(ctx, on) {
 					passed <- i
 				}
 			})
@@ -130,7 +131,7 @@ func (p *peer) choosePath() {
 	cancel()
 	if paths[best] != from {
 		p.switchTo(from, paths[best])
-	} else if sleep(t.ctx, p.patience()) {
+	} else if pace.Sleep(t.ctx, p.patience()) == nil {
 		p.closeStalled(began) // the path works, so the fault is these connections' own
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memnet"
 )
@@ -81,7 +82,7 @@ func (m *mesh) transfer(name string, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(m.Context(), limit)
 	defer cancel()
 	for err := transfers[name](ctx, m); err != nil; err = transfers[name](ctx, m) {
-		if !sleep(ctx, 100*time.Millisecond) {
+		if pace.Sleep(ctx, 100*time.Millisecond) != nil {
 			m.Fatalf("no %s within %s: %v", name, limit, err)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // A blank connection has finished its handshake, and has no purpose yet. A node dials one to find out whether a path
@@ -38,7 +40,7 @@ func (p *peer) keepBlank(kept blank) {
 	p.blanks = append(p.blanks, kept)
 	p.mu.Unlock()
 	p.t.spawn(func() { // if the transport is closed, so is the connection
-		sleep(p.t.ctx, blankLifetime*p.t.cfg.PingInterval)
+		_ = pace.Sleep(p.t.ctx, blankLifetime*p.t.cfg.PingInterval)
 		if unused := p.removeBlank(func(b blank) bool { return b.conn == c }); unused != nil {
 			p.t.release(unused.raw)
 		}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 // errIdle says that a connection was closed for want of use. It stays
@@ -83,10 +85,7 @@ func (c *callClient) enqueue(f []byte) {
 	c.mu.Lock()
 	c.queue = append(c.queue, f)
 	c.mu.Unlock()
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	wakeup.Send(c.wake)
 }
 
 // abandon forgets a call and tells the other side.

@@ -209,9 +209,7 @@ func (c Config) withDefaults() Config {
 	c.FetchTimeout = cmp.Or(c.FetchTimeout, 60*time.Second)
 	c.BackoffMin = cmp.Or(c.BackoffMin, 20*time.Millisecond)
 	c.BackoffMax = cmp.Or(c.BackoffMax, max(2*time.Second, c.BackoffMin))
-	if c.Network == nil {
-		c.Network = tcp{}
-	}
+	c.Network = cmp.Or[Network](c.Network, tcp{})
 	if port, ok := c.Network.(*oneport.Port); ok {
 		c.Network = singlePort{port}
 	}

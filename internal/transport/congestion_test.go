@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // A script has one character per sample: . clean, l a loss, q a loss behind a full queue, r more retransmissions for the
@@ -159,7 +160,7 @@ func TestEveryKindOfConnectionIsSampled(t *testing.T) {
 				ctx, stop := context.WithCancel(m.Context())
 				var watching sync.WaitGroup
 				watching.Go(func() {
-					for sleep(ctx, 10*time.Millisecond) {
+					for pace.Sleep(ctx, 10*time.Millisecond) == nil {
 						sampled.Store(sampled.Load() || hasSampled(m.nodes[1].findPeer(nodeID(2))) || hasSampled(m.nodes[2].findPeer(nodeID(1))))
 					}
 				})

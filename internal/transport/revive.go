@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/sys/errno"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // TCP doubles its pauses between retransmissions, so a connection or a dial stays silent for seconds after an
@@ -33,7 +34,7 @@ func (p *peer) watchOutage() {
 			if began := time.Now(); p.awaitOutageEnd(began) {
 				p.redial(began)
 			} else {
-				sleep(p.t.ctx, p.t.cfg.BackoffMax)
+				_ = pace.Sleep(p.t.ctx, p.t.cfg.BackoffMax)
 			}
 			p.mu.Lock()
 			defer p.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // direct stands for no relay.
@@ -224,7 +225,7 @@ func (p *peer) awaitLink(current context.Context, from path, hold time.Duration)
 	defer cancel()
 	defer context.AfterFunc(current, cancel)()
 	for failed := time.Now(); time.Since(failed) < hold; {
-		if !sleep(ctx, t.cfg.PingInterval) {
+		if pace.Sleep(ctx, t.cfg.PingInterval) != nil {
 			return
 		}
 		_, known := t.cfg.Resolve(p.node)
@@ -239,15 +240,5 @@ func (p *peer) awaitLink(current context.Context, from path, hold time.Duration)
 	}
 	if ctx.Err() == nil {
 		p.switchTo(from, path{})
-	}
-}
-
-// sleep reports whether d passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/internal/sys/vnet"
 )
 
@@ -110,7 +111,7 @@ func (s *search) dialDirectly(ctx context.Context) {
 			s.link.Do(func() { close(s.linked) })
 			return
 		}
-		if !sleep(ctx, t.cfg.PingInterval/10) {
+		if pace.Sleep(ctx, t.cfg.PingInterval/10) != nil {
 			return
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 // sender writes an outbox's messages on one connection. It belongs to
@@ -92,10 +94,7 @@ func (o *outbox) flush() {
 
 // wakeWriter wakes the writer.
 func (o *outbox) wakeWriter() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	wakeup.Send(o.wake)
 }
 
 func (s *sender) directLimit() int {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // A spare is a connection for messages that was dialed before anything needed it, so that the first message waits
@@ -173,7 +174,7 @@ func (o *outbox) takeSpare() *conn {
 // closes nothing: after an outage the spare answers first, and delivers what was sent on it meanwhile.
 func (p *peer) replaceIfDead(ctx context.Context, former *conn) {
 	answered := func() bool { return former.live.heardSince(time.Time{}) }
-	if !sleep(ctx, p.t.cfg.PingInterval/4) || answered() {
+	if pace.Sleep(ctx, p.t.cfg.PingInterval/4) != nil || answered() {
 		return
 	}
 	began := time.Now()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // Degraded is a link that answers, but works badly.
@@ -88,7 +89,7 @@ func (p *peer) measureDelays(interval time.Duration) {
 // connections cannot do that themselves, since their goroutines are blocked in a read or a write.
 func (t *Transport) watchStalls() {
 	const checksPerPing = 4
-	for round := 0; sleep(t.ctx, max(t.cfg.PingInterval/checksPerPing, time.Millisecond)); round++ {
+	for round := 0; pace.Sleep(t.ctx, max(t.cfg.PingInterval/checksPerPing, time.Millisecond)) == nil; round++ {
 		for _, p := range *t.peers.Load() {
 			if round%checksPerPing == 0 {
 				p.measureDelays(t.cfg.PingInterval)

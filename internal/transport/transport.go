@@ -17,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/sys/budget"
 	"github.com/copycat-replication/copycat/internal/sys/errno"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/security"
 )
 
@@ -272,9 +273,7 @@ func (t *Transport) acceptLoop() {
 			// Out of file descriptors, mostly: it passes.
 			wait = min(max(2*wait, 5*time.Millisecond), time.Second)
 			t.warnings.warn("accept", "accepting connections failed", "error", err)
-			select {
-			case <-time.After(wait):
-			case <-t.ctx.Done():
+			if pace.Sleep(t.ctx, wait) != nil {
 				return
 			}
 			continue

@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/placement"
+	"github.com/copycat-replication/copycat/internal/sys/boolean"
 )
 
 // rollCall is what the probes of a site's nodes have found together.
@@ -65,7 +66,7 @@ func callRoll(here, there []gossip.Node, answers []answer, isRecorded func(id.No
 		}
 	}
 	// Of equal copies, a node that may keep the vote comes first.
-	slices.SortStableFunc(r.nodes, func(a, b gossip.Node) int { return compareBool(a.NonVoting || a.Drained, b.NonVoting || b.Drained) })
+	slices.SortStableFunc(r.nodes, func(a, b gossip.Node) int { return boolean.Compare(a.NonVoting || a.Drained, b.NonVoting || b.Drained) })
 	return r
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/sys/boolean"
 )
 
 const (
@@ -51,7 +52,7 @@ func (m *merger) conditions() []Condition {
 		return c.Kind == condition.PeerUnreachable && m.nodes[c.Peer] != nil && m.nodes[c.Peer].IsDown()
 	})
 	slices.SortStableFunc(all, func(a, b Condition) int {
-		return cmp.Or(compareBool(b.critical(), a.critical()), a.Kind.Rank()-b.Kind.Rank(), cmp.Compare(a.Kind, b.Kind))
+		return cmp.Or(boolean.Compare(b.critical(), a.critical()), a.Kind.Rank()-b.Kind.Rank(), cmp.Compare(a.Kind, b.Kind))
 	})
 	return all
 }

@@ -162,14 +162,3 @@ func (c *Cluster) health() Health {
 	}
 	return Healthy
 }
-
-// compareBool orders false before true.
-func compareBool(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
-}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/boolean"
 )
 
 // Label is what a node knows of a structure's name. See catalog.Label.
@@ -73,8 +74,8 @@ func arrange(structures []Structure) []Structure {
 	}
 	slices.SortFunc(top, func(a, b Structure) int {
 		return cmp.Or(
-			compareStates(a.Whole().State, b.Whole().State), compareBool(b.Catalog, a.Catalog),
-			compareBool(a.Name == "", b.Name == ""), cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID),
+			compareStates(a.Whole().State, b.Whole().State), boolean.Compare(b.Catalog, a.Catalog),
+			boolean.Compare(a.Name == "", b.Name == ""), cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID),
 		)
 	})
 	out := make([]Structure, 0, len(structures))

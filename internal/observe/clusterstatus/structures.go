@@ -6,6 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/majority"
+	"github.com/copycat-replication/copycat/internal/sys/boolean"
 	"github.com/copycat-replication/copycat/internal/text/reason"
 )
 
@@ -65,12 +66,12 @@ func (m *merger) inferred() map[id.Structure]*Replica {
 // compareViews orders a structure's replicas by how current their knowledge is.
 func compareViews(a, b *Replica) int {
 	return cmp.Or(
-		compareBool(b.Prepared, a.Prepared),
-		compareBool(b.Group.Incarnation.Less(a.Group.Incarnation), a.Group.Incarnation.Less(b.Group.Incarnation)),
-		compareBool(a.Deleted, b.Deleted),
-		compareBool(len(a.Members) > 0, len(b.Members) > 0),
+		boolean.Compare(b.Prepared, a.Prepared),
+		boolean.Compare(b.Group.Incarnation.Less(a.Group.Incarnation), a.Group.Incarnation.Less(b.Group.Incarnation)),
+		boolean.Compare(a.Deleted, b.Deleted),
+		boolean.Compare(len(a.Members) > 0, len(b.Members) > 0),
 		cmp.Compare(a.Term, b.Term),
-		compareBool(a.Leads, b.Leads),
+		boolean.Compare(a.Leads, b.Leads),
 		cmp.Compare(a.Applied, b.Applied),
 	)
 }

@@ -3,11 +3,13 @@ package hostenv
 import (
 	"context"
 	"io"
+	"iter"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/sys/budget"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/sched"
 )
@@ -92,6 +94,11 @@ func (e *Env) Sleep(ctx context.Context, d time.Duration) error {
 	defer cancel()
 	_ = e.Tasks.Await(within, nil)
 	return context.Cause(ctx)
+}
+
+// Backoff is pace.Backoff on the host's clock.
+func (e *Env) Backoff(ctx context.Context, first, longest time.Duration) iter.Seq[int] {
+	return pace.Clock(e.Sleep).Backoff(ctx, first, longest)
 }
 
 // ReadRandom fills b.

@@ -50,7 +50,7 @@ type round struct {
 // response is what one session has made of its requests.
 type response struct {
 	asked, refused uint64 // the indexes of the newest such requests
-	incomplete     bool   // the reason of any of its refusals; only the first one says so
+	incomplete     bool   // the reason of any of its refusals; release 0.14 says so only in the first
 }
 
 // Requested follows an applied request for a snapshot, or a refusal.

@@ -104,7 +104,7 @@ func (p Port) SessionReplaced() {
 
 // CloseSession implements raftgroup.Subscription.CloseSession, which has the contract.
 func (q *Reads) CloseSession(ctx context.Context, session api.SessionID) error {
-	for pause := time.Millisecond; ; pause = min(2*pause, lastReadRetry) {
+	for range q.env.Backoff(ctx, time.Millisecond, lastReadRetry) {
 		q.progress.expireCachedReads()
 		err := q.ReadBarrier(ctx) // the replica then knows of the session
 		if g := q.source(); err == nil && g != nil {
@@ -113,11 +113,9 @@ func (q *Reads) CloseSession(ctx context.Context, session api.SessionID) error {
 				return nil
 			}
 		}
-		if err == nil && q.env.Sleep(ctx, pause) != nil {
-			err = ctx.Err()
-		}
 		if err != nil {
 			return fmt.Errorf("close session %d: %w", session, err)
 		}
 	}
+	return fmt.Errorf("close session %d: %w", session, ctx.Err())
 }

@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 const (
@@ -103,7 +105,7 @@ func (q *errorQueue) signal() {
 			go q.run()
 		})
 	}
-	signal(q.more)
+	wakeup.Send(q.more)
 }
 
 // next takes the next error; last reports that nothing more will come.

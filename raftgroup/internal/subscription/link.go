@@ -141,11 +141,3 @@ func isClosed(done <-chan struct{}) bool {
 		return false
 	}
 }
-
-// signal puts a token into a channel of capacity 1, unless one is there.
-func signal(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}

@@ -2,9 +2,9 @@ package subscription
 
 import (
 	"context"
-	"time"
 
 	"github.com/copycat-replication/copycat/internal/fault/quorum"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 )
 
 // Flush implements raftgroup.Subscription.Flush, which has the contract.
@@ -32,10 +32,9 @@ func (s *Subscription) AwaitSettled(ctx context.Context) {
 	defer stop()
 	ps := &s.proposals
 	ps.Flush(ctx)
-	for sent, pause := ps.countEnqueued(), firstPoll; ps.settled.Load() < sent; pause = min(2*pause, lastPoll) {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+	sent := ps.countEnqueued()
+	for range pace.Backoff(ctx, firstPoll, lastPoll) {
+		if ps.settled.Load() >= sent {
 			return
 		}
 	}

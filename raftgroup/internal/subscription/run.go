@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 )
 
 // delivery is the part of a subscription that hands commits to the commit channel or the state machine.
@@ -51,7 +53,7 @@ type supervisor interface {
 
 // notify wakes the delivery; it never blocks.
 func (dl *delivery) notify() {
-	signal(dl.news)
+	wakeup.Send(dl.news)
 	dl.unpark()
 }
 

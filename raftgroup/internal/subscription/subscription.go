@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/internal/sys/wakeup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 )
@@ -184,6 +185,6 @@ func (s *Subscription) Notify() { s.delivery.notify() }
 func (s *Subscription) Report(err error) { s.report(err) }
 
 // WantBase asks for the provider's base. Runs in the step.
-func (s *Subscription) WantBase() { signal(s.delivery.baseDue) }
+func (s *Subscription) WantBase() { wakeup.Send(s.delivery.baseDue) }
 
 func (s *Subscription) offerBase(g Source, data []byte) bool { return g.OfferBase(s, data) }

@@ -62,7 +62,7 @@ func (t *taking) invite(ctx context.Context, session uint64, node id.Node) error
 		return nil
 	}
 	servedAt := t.env.Clock.Now()
-	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+	for range t.env.Backoff(ctx, firstPause, maxPause) {
 		req.Commits, req.Disputed = t.goal.Commits, t.disputed
 		var resp grouppb.TakeSnapshotResponse
 		err := t.env.Ask(ctx, node, wire.MethodTakeSnapshot, req, &resp)
@@ -84,10 +84,8 @@ func (t *taking) invite(ctx context.Context, session uint64, node id.Node) error
 		default:
 			servedAt = now
 		}
-		if err := t.env.Sleep(ctx, pause); err != nil {
-			return err
-		}
 	}
+	return context.Cause(ctx)
 }
 
 // explainRefusals returns the error of a call that no subscriber has served.

@@ -68,7 +68,7 @@ func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse,
 	received, progressAt := map[id.Node]uint64{}, t.env.Clock.Now()
 	report := func() { t.enter(fmt.Sprintf("waiting for %d of %d %s", len(waiting), len(all), task)) }
 	report()
-	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+	for range t.env.Backoff(ctx, firstPause, maxPause) {
 		probes := t.probeAll(ctx, view, waiting, held)
 		ended := context.Cause(ctx) // a probe that it has cut short says nothing against its member
 		// One clock serves all members, because a member receives nothing while its neighbor fetches for their site.
@@ -93,13 +93,8 @@ func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse,
 			return false, nil
 		}
 		report()
-		if ended == nil {
-			ended = t.env.Sleep(ctx, pause)
-		}
-		if ended != nil {
-			return false, fmt.Errorf("nodes %v: %w", waiting, ended)
-		}
 	}
+	return false, fmt.Errorf("nodes %v: %w", waiting, context.Cause(ctx))
 }
 
 func (t *taking) isChecked(node id.Node) bool {
