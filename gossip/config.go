@@ -82,8 +82,9 @@ type Config struct {
 	// Found, Leave or Close.
 	Logger *slog.Logger
 	// Transport replaces real sockets. Start takes it over, unless it returns
-	// ErrConfig, and shuts it down, also when it fails.
-	Transport memberlist.Transport
+	// ErrConfig, and shuts it down, also when it fails. The streams that it dials
+	// need a deadline: memberlist sets none for user messages.
+	Transport memberlist.NodeAwareTransport
 	// Network replaces TCP and UDP below the sockets, for simulations. Transport overrides it.
 	Network Network
 	// Founding is for AwaitFounding.

@@ -142,5 +142,9 @@ func (t *mockTransport) DialAddressTimeout(a memberlist.Address, timeout time.Du
 		return nil, errCut
 	}
 	defer t.net.busy.Done()
-	return t.MockTransport.DialAddressTimeout(memberlist.Address{Addr: a.Addr}, timeout)
+	conn, err := t.MockTransport.DialAddressTimeout(memberlist.Address{Addr: a.Addr}, timeout)
+	if err != nil {
+		return nil, err
+	}
+	return conn, conn.SetDeadline(time.Now().Add(timeout))
 }

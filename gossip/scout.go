@@ -307,29 +307,3 @@ func dialContext(ctx context.Context, t memberlist.NodeAwareTransport, a memberl
 	}
 	return t.DialAddressTimeout(a, timeout)
 }
-
-// handed makes a NodeAwareTransport of any transport that Start was given, and
-// bounds what is sent over its streams in time: memberlist sets no deadline for
-// user messages.
-type handed struct{ memberlist.Transport }
-
-func (t handed) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	if aware, ok := t.Transport.(memberlist.NodeAwareTransport); ok {
-		return aware.WriteToAddress(b, a)
-	}
-	return t.WriteTo(b, a.Addr)
-}
-
-func (t handed) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	var conn net.Conn
-	var err error
-	if aware, ok := t.Transport.(memberlist.NodeAwareTransport); ok {
-		conn, err = aware.DialAddressTimeout(a, timeout)
-	} else {
-		conn, err = t.DialTimeout(a.Addr, timeout)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return conn, conn.SetDeadline(time.Now().Add(timeout))
-}

@@ -76,7 +76,7 @@ type sockets struct {
 var _ memberlist.NodeAwareTransport = (*sockets)(nil)
 
 // listen binds TCP and UDP to the same port.
-func listen(network Network, address string, port int, advertise netip.Addr, key security.Stage) (*sockets, error) {
+func listen(network *routes, address string, port int, advertise netip.Addr, key security.Stage) (*sockets, error) {
 	var err error
 	for range bindAttempts {
 		var s *sockets
@@ -90,7 +90,7 @@ func listen(network Network, address string, port int, advertise netip.Addr, key
 	return nil, err
 }
 
-func listenOnce(network Network, address string, port int, advertise netip.Addr, key security.Stage) (*sockets, error) {
+func listenOnce(network *routes, address string, port int, advertise netip.Addr, key security.Stage) (*sockets, error) {
 	ip := net.ParseIP(address)
 	tcp, err := network.Listen((&net.TCPAddr{IP: ip, Port: port}).String())
 	if err != nil {
@@ -106,7 +106,7 @@ func listenOnce(network Network, address string, port int, advertise netip.Addr,
 }
 
 // listenOnSinglePort takes the streams from the transport's port. UDP on that port only serves peers with two ports.
-func (g *Gossip) listenOnSinglePort(network Network, address string, port int, advertise netip.Addr, key security.Stage) (*sockets, error) {
+func (g *Gossip) listenOnSinglePort(network *routes, address string, port int, advertise netip.Addr, key security.Stage) (*sockets, error) {
 	where := net.JoinHostPort(address, strconv.Itoa(port))
 	tcp, err := network.Listen(where)
 	if err != nil {
@@ -121,18 +121,14 @@ func (g *Gossip) listenOnSinglePort(network Network, address string, port int, a
 	return newSockets(network, tcp, udp, netip.AddrPortFrom(advertise, uint16(port)), key), nil
 }
 
-func newSockets(network Network, tcp net.Listener, udp net.PacketConn, at netip.AddrPort, key security.Stage) *sockets {
+func newSockets(network *routes, tcp net.Listener, udp net.PacketConn, at netip.AddrPort, key security.Stage) *sockets {
 	s := &sockets{
 		network: network, tcp: tcp, udp: udp, advertise: at.Addr(), port: int(at.Port()), key: key,
 		packets: make(chan *memberlist.Packet), streams: make(chan net.Conn),
 		dialed: make(map[*stream]struct{}), cut: make(map[*stream]struct{}),
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
-	routes, ok := network.(*routes)
-	if !ok {
-		routes = newRoutes(network, LAN.timing())
-	}
-	s.streamed = &packetStreams{ctx: s.ctx, routes: routes, queues: make(map[netip.AddrPort]*outbound)}
+	s.streamed = &packetStreams{ctx: s.ctx, routes: network, queues: make(map[netip.AddrPort]*outbound)}
 	s.forwarder = newForwarder(s.streamed, s.deliver)
 	s.streamed.deliver = s.forwarder.receive
 	s.readers.Go(s.accept)

@@ -118,7 +118,7 @@ func (g *Gossip) bind() error {
 		if !ok {
 			return errors.Join(fmt.Errorf("%w: the transport advertises %v", ErrNoAddress, ip), t.Shutdown())
 		}
-		g.network, home = handed{t}, netip.AddrPortFrom(addr.Unmap(), uint16(port))
+		g.network, home = t, netip.AddrPortFrom(addr.Unmap(), uint16(port))
 	} else {
 		addr, err := g.ownAddr()
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 // its own nor from taking those of others: the oldest are cut.
 func TestSilentStreamsDoNotShutANodeOff(t *testing.T) {
 	t.Parallel()
-	s, err := listen(vnet.OS{}, "127.0.0.1", 0, netip.MustParseAddr("127.0.0.1"), security.Off)
+	s, err := listen(newRoutes(vnet.OS{}, LAN.timing()), "127.0.0.1", 0, netip.MustParseAddr("127.0.0.1"), security.Off)
 	if err != nil {
 		t.Fatal(err)
 	}

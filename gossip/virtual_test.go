@@ -193,7 +193,7 @@ func (e *wireEnd) DialAddressTimeout(a memberlist.Address, timeout time.Duration
 	near, far := net.Pipe()
 	select {
 	case to.streams <- &countedConn{Conn: far, end: to, peer: e}:
-		return &countedConn{Conn: near, end: e, peer: to}, nil
+		return &countedConn{Conn: near, end: e, peer: to}, near.SetDeadline(time.Now().Add(timeout))
 	case <-to.down:
 		return nil, errors.Join(errNoRoute, near.Close(), far.Close())
 	}

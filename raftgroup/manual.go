@@ -10,52 +10,26 @@ import (
 // Manual is a subscription without goroutines: a simulation, which runs
 // everything on one thread, offers it proposals and takes commits from it. It
 // runs the same window, delivery and rendezvous as a Subscription.
-type Manual subscription.Manual
-
-func (m *Manual) inner() *subscription.Manual { return (*subscription.Manual)(m) }
-
-// Offer proposes p, unless the window is full or p is refused (the error says
-// so): then it is not taken over.
-func (m *Manual) Offer(p []byte) error { return m.inner().Offer(p) }
-
-// Leave unsubscribes: Poll goes on until all that was sent is delivered.
-func (m *Manual) Leave() { m.inner().Leave() }
-
-// Poll returns the next commit, or nil for a nil; ok is false if there is
-// nothing now, ended true if there never will be. With a state machine, it makes all calls
-// that are due instead, and ok is false.
-func (m *Manual) Poll() (p []byte, ok, ended bool) { return m.inner().Poll() }
+type Manual struct{ *subscription.Manual }
 
 // Subscription gives access to the methods for a state machine. Those that wait must be called from a task.
-func (m *Manual) Subscription() *Subscription { return (*Subscription)(m.inner().Subscription()) }
-
-// News reports whether something was committed, or ended, since it was last
-// asked: without that, Poll has nothing that it did not have then, but for a
-// snapshot that can be read now.
-func (m *Manual) News() bool { return m.inner().News() }
+func (m *Manual) Subscription() *Subscription { return (*Subscription)(m.Manual.Subscription()) }
 
 // Consume is Subscription.Consume; where that would wait for a snapshot to be
 // fetched again, this returns the error, and the nil stays outstanding.
-func (m *Manual) Consume() ([]byte, error) { return m.inner().Subscription().Consume() }
-
-// NextError takes the next error off the error channel's queue.
-func (m *Manual) NextError() (error, bool) { return m.inner().NextError() }
-
-// Group names the group that the subscription hangs on; false: none now.
-func (m *Manual) Group() (id.Group, bool) { return m.inner().Group() }
+func (m *Manual) Consume() ([]byte, error) { return m.Manual.Subscription().Consume() }
 
 // Session returns the ID of the subscription's session, or 0.
-func (m *Manual) Session() uint64 { return m.inner().Subscription().SessionID() }
-
-// Describe says where the subscription stands, for a simulation that has found
-// something wrong.
-func (m *Manual) Describe() string { return m.inner().Describe() }
+func (m *Manual) Session() uint64 { return m.Manual.Subscription().SessionID() }
 
 // SubscribeManually adds a subscription that the caller drives.
 func (h *Host) SubscribeManually(cfg api.SubscriptionConfig) (*Manual, error) {
 	var m *subscription.Manual
 	_, err := h.subscribers.subscribe(cfg, func(s *replica.Session) { m = subscription.NewManual(s.Subscription) })
-	return (*Manual)(m), err
+	if err != nil {
+		return nil, err
+	}
+	return &Manual{m}, nil
 }
 
 // HasJob reports whether a job waits; see RunJob.

@@ -69,65 +69,17 @@ func (h *Host) ProbeDisk(ctx context.Context, s id.Structure) error {
 	return g.ProbeDisk(ctx)
 }
 
-// ReplayMachine is a state machine that takes all calls of the log.
-type ReplayMachine interface {
-	api.StateMachine
-	api.CommitApplier
-	api.SessionObserver
-	api.TimerHandler
-	api.EpochObserver
-}
+// ReplayMachine is a state machine that takes all calls of the log. See [export.Machine].
+type ReplayMachine = export.Machine
 
-// Replay keeps a copy of a structure outside its group. It is not safe for concurrent use.
-type Replay struct{ inner *export.Replay }
+// Replay keeps a copy of a structure outside its group. It is not safe for concurrent use. See [export.Replay].
+type Replay = export.Replay
 
 // NewReplay gives m the state of an export. ring is the structure's keyring, or nil if it is not encrypted.
 func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m ReplayMachine, ring *api.Keyring) (*Replay, error) {
-	inner, err := export.NewReplay(from, cluster, group, m, ring)
+	r, err := export.NewReplay(from, cluster, group, m, ring)
 	if err != nil {
 		return nil, fmt.Errorf("structure %s: %w", group.Structure, err)
 	}
-	return &Replay{inner}, nil
-}
-
-// Apply takes the next entry of a Tail, and returns the results of its changes.
-func (r *Replay) Apply(entry []byte) ([]any, error) { return r.inner.Apply(entry) }
-
-// Seal encrypts a change for a relay, which must propose it as the first change of that session.
-// See SubscriptionConfig.Relay.
-func (r *Replay) Seal(session api.SessionID, change []byte, random io.Reader) ([]byte, error) {
-	return r.inner.Seal(uint64(session), change, filler(random))
-}
-
-func filler(random io.Reader) func([]byte) error {
-	return func(p []byte) error {
-		_, err := io.ReadFull(random, p)
-		return err
-	}
-}
-
-// WriteDueSnapshot writes a snapshot at Position for Host.StoreSnapshot, if one is due and the structure has no
-// subscriber that could produce it. It reports whether that is so.
-func (r *Replay) WriteDueSnapshot(to io.Writer, random io.Reader) (bool, error) {
-	return r.inner.WriteDueSnapshot(to, filler(random))
-}
-
-// WriteSnapshot is WriteDueSnapshot for a snapshot that need not be due. It fails if digests contradict the snapshot
-// that the copy began with.
-func (r *Replay) WriteSnapshot(to io.Writer, random io.Reader) error {
-	return r.inner.WriteSnapshot(to, filler(random))
-}
-
-// Position covers the last entry.
-func (r *Replay) Position() api.Position { return r.inner.Position() }
-
-// FeatureLevel returns that of the group.
-func (r *Replay) FeatureLevel() uint32 { return uint32(r.inner.State().Level) }
-
-// Owner returns the node of a live session, or zero.
-func (r *Replay) Owner(session api.SessionID) id.Node {
-	if s := r.inner.State().Sessions.Live[uint64(session)]; s != nil {
-		return s.Node
-	}
-	return id.Node{}
+	return r, nil
 }

@@ -41,11 +41,7 @@ func (s *Service) Confirm(ctx context.Context, structure id.Structure) (Record, 
 
 // Record is Confirm of whatever the catalog has: also the record of what was
 // deleted, and its zero if there never was such a structure.
-func (s *Service) Record(ctx context.Context, structure id.Structure) (Record, error) {
-	return s.client.record(ctx, structure)
-}
-
-func (cl *client) record(ctx context.Context, structure id.Structure) (Record, error) {
+func (cl *client) Record(ctx context.Context, structure id.Structure) (Record, error) {
 	now, err := cl.command(ctx, barrierCommand{structure})
 	return now.Record, err
 }
@@ -81,11 +77,7 @@ func (cl *client) markDeleted(ctx context.Context, structure id.Structure, birth
 // index in its own log. An older hint never replaces a newer one. ErrDeleted says that
 // the incarnation is deleted. A structure that the catalog does not know, because it was
 // rebuilt and has lost the record, is known from then on.
-func (s *Service) Describe(ctx context.Context, group id.Group, asOf uint64, members map[id.Replica]id.Node, options api.Options) error {
-	return s.client.describe(ctx, group, asOf, members, options)
-}
-
-func (cl *client) describe(ctx context.Context, group id.Group, asOf uint64, members map[id.Replica]id.Node, options api.Options) error {
+func (cl *client) Describe(ctx context.Context, group id.Group, asOf uint64, members map[id.Replica]id.Node, options api.Options) error {
 	res, err := cl.command(ctx, updateCommand{structure: group.Structure, incarnation: group.Incarnation, asOf: asOf, members: members, options: &options})
 	switch {
 	case err != nil:

@@ -170,7 +170,7 @@ func (b *birth) attempt(ctx context.Context, pick Picker) (Record, bool, error) 
 	defer s.forgetToken(token)
 	genesis.Token = token
 
-	s.expectJoin(members[firstLeader])
+	s.cfg.Engine.ExpectJoin(members[firstLeader]) // the creator will probably subscribe
 	silent := s.prepareAll(ctx, genesis)
 	if len(silent) > 0 {
 		// Who the members are is part of what was prepared, so leaving one out

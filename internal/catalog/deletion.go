@@ -39,7 +39,7 @@ func (s *Service) DeleteRecord(ctx context.Context, rec Record) error {
 	defer cancel()
 	for {
 		attempt, done := s.tasks.Within(ctx, 2*s.cfg.CallTimeout)
-		ttl, err := s.endGroup(attempt, rec)
+		ttl, err := s.cfg.Engine.EndGroup(attempt, structure, rec.Incarnation.Birth, rec.Nodes()...)
 		done()
 		if err == nil {
 			return s.client.markDeleted(ctx, structure, rec.Incarnation.Birth, s.endedLeases(ttl))
@@ -161,7 +161,7 @@ func (sw *sweeper) finishDeletion(st *sweepState, g *api.GroupStatus) (bool, err
 		err := sw.client.markDeleted(ctx, g.Group.Structure, g.Group.Incarnation.Birth, leases)
 		if errors.Is(err, ErrUnknown) {
 			// A rebuilt catalog that has lost the birth: it has to know both.
-			if err = sw.client.describe(ctx, g.Group, g.Applied, memberHint(g), g.Options); err == nil {
+			if err = sw.client.Describe(ctx, g.Group, g.Applied, memberHint(g), g.Options); err == nil {
 				err = sw.client.markDeleted(ctx, g.Group.Structure, g.Group.Incarnation.Birth, leases)
 			}
 		}
@@ -224,7 +224,7 @@ func (sw *sweeper) checkAwaited(w id.Structure) (deleted bool, err error) {
 	}
 	// A holder that is behind may not know of a life after the deletion.
 	sw.cfg.Engine.GiveUp(w, func() bool {
-		if rec, err = sw.client.record(ctx, w); err == nil && rec.Deleted != 0 {
+		if rec, err = sw.client.Record(ctx, w); err == nil && rec.Deleted != 0 {
 			rec, err = sw.client.orUnrecorded(ctx, w, rec)
 		}
 		if err != nil || rec.Deleted == 0 {

@@ -164,7 +164,7 @@ func (sw *sweeper) sendDescription(g *api.GroupStatus, d description, unconfirme
 			return nil
 		}
 	}
-	if err := sw.client.describe(ctx, g.Group, g.Applied, memberHint(g), g.Options); err != nil {
+	if err := sw.client.Describe(ctx, g.Group, g.Applied, memberHint(g), g.Options); err != nil {
 		return fmt.Errorf("tell the catalog of group %s, which is led here: %w", g.Group, err)
 	}
 	return nil

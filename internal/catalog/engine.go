@@ -111,8 +111,3 @@ func (e hostEngine) Holds(s id.Structure) bool {
 
 // firstLeader is the replica that campaigns first in a new group.
 const firstLeader id.Replica = 1
-
-// expectJoin connects a structure's creator and its first leader, because the creator will probably subscribe.
-func (e *env) expectJoin(other id.Node) {
-	e.cfg.Engine.ExpectJoin(other)
-}

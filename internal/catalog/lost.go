@@ -34,16 +34,11 @@ func (s *Service) Holdings(ctx context.Context, structure id.Structure) (Record,
 			nodes = append(nodes, n)
 		}
 	}
-	return rec, s.askHolders(ctx, structure, nodes), nil
+	return rec, s.HoldingsOn(ctx, structure, nodes), nil
 }
 
-// HoldingsOn is Holdings for the given nodes, without the record. It needs no quorum.
-func (s *Service) HoldingsOn(ctx context.Context, structure id.Structure, nodes []id.Node) []Holding {
-	return s.askHolders(ctx, structure, nodes)
-}
-
-// askHolders asks nodes for their replicas of a structure, all at once, for Config.CallTimeout at most.
-func (e *env) askHolders(ctx context.Context, structure id.Structure, nodes []id.Node) []Holding {
+// HoldingsOn asks nodes for their replicas of a structure, all at once, for Config.CallTimeout at most. It needs no quorum.
+func (e *env) HoldingsOn(ctx context.Context, structure id.Structure, nodes []id.Node) []Holding {
 	out := make([]Holding, len(nodes))
 	ctx, cancel := e.tasks.Within(ctx, e.cfg.CallTimeout)
 	defer cancel()
@@ -64,7 +59,7 @@ func (cl *client) orUnrecorded(ctx context.Context, structure id.Structure, rec 
 	}
 	var life id.Incarnation
 	timeline, _ := cl.timeline()
-	for _, h := range cl.askHolders(ctx, structure, nodes) {
+	for _, h := range cl.HoldingsOn(ctx, structure, nodes) {
 		if h.Err != nil {
 			h.Life = cl.cfg.Directory.Incarnations(structure)[h.Node] // what it has said last
 		}
@@ -76,7 +71,7 @@ func (cl *client) orUnrecorded(ctx context.Context, structure id.Structure, rec 
 	if life.Birth <= rec.Incarnation.Birth {
 		return rec, nil
 	}
-	rec, err := cl.record(ctx, structure) // it may just have been born
+	rec, err := cl.Record(ctx, structure) // it may just have been born
 	if err != nil || life.Birth <= rec.Incarnation.Birth {
 		return rec, err
 	}

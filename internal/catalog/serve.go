@@ -137,7 +137,7 @@ func (s *Service) servePrepare(ctx context.Context, from id.Node, m *catalogpb.P
 		return nil, err
 	}
 	if genesis.Members[firstLeader] == s.cfg.Node {
-		s.expectJoin(from)
+		s.cfg.Engine.ExpectJoin(from) // the creator will probably subscribe
 	}
 	return &catalogpb.Empty{}, s.creator.prepareWithin(ctx, genesis)
 }

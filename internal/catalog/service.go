@@ -83,7 +83,7 @@ type Service struct {
 
 	// Each part uses only those above it.
 	follower follower
-	client   client
+	client   // its exported methods are the service's
 	creator  creator
 	deferred deferredVoters
 	sweeper  sweeper

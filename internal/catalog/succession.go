@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"context"
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -14,11 +13,6 @@ func (r Record) succession(index uint64) *api.Succession {
 		return nil
 	}
 	return &api.Succession{Leases: r.Leases}
-}
-
-// endGroup commits the end of a record's group, and returns the longest TTL of its sessions.
-func (e *env) endGroup(ctx context.Context, rec Record) (time.Duration, error) {
-	return e.cfg.Engine.EndGroup(ctx, rec.Structure, rec.Incarnation.Birth, rec.Nodes()...)
 }
 
 // endedLeases describes the sessions of a group that has just ended. It is nil if none had a TTL.

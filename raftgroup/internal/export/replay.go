@@ -75,20 +75,31 @@ func NewReplay(from io.Reader, cluster id.Cluster, group id.Group, m Machine, ri
 	return r, nil
 }
 
-// State is that after the last entry. The caller must not change it.
-func (r *Replay) State() *grouplog.State { return r.cursor.State }
-
-// Seal encrypts a change as the first one of a relay's session.
-func (r *Replay) Seal(session uint64, change []byte, random crypt.Random) ([]byte, error) {
+// Seal encrypts a change for a relay, which must propose it as the first change of that session.
+// See api.SubscriptionConfig.Relay.
+func (r *Replay) Seal(session api.SessionID, change []byte, random io.Reader) ([]byte, error) {
 	e := r.cursor.State.Encryption
 	if e == nil {
 		return nil, &api.KeyError{Err: api.ErrNotEncrypted}
 	}
-	return r.cursor.Cipher.SealRelayed(e.Active().Key, session, change, random)
+	return r.cursor.Cipher.SealRelayed(e.Active().Key, uint64(session), change, filler(random))
 }
 
 // Position covers the last entry.
-func (r *Replay) Position() api.Position { return r.State().Position(r.cluster, position.CallLast) }
+func (r *Replay) Position() api.Position {
+	return r.cursor.State.Position(r.cluster, position.CallLast)
+}
+
+// FeatureLevel returns that of the group.
+func (r *Replay) FeatureLevel() uint32 { return uint32(r.cursor.State.Level) }
+
+// Owner returns the node of a live session, or zero.
+func (r *Replay) Owner(session api.SessionID) id.Node {
+	if s := r.cursor.State.Sessions.Live[uint64(session)]; s != nil {
+		return s.Node
+	}
+	return id.Node{}
+}
 
 // Apply takes the next encoded entry, and returns the results of its changes. It makes the calls in the
 // order of subscription/calls.go.
@@ -136,7 +147,7 @@ const reclaimBytes = 1 << 20
 // needsSnapshot reports whether a snapshot is due that no subscriber will produce. A copy that began with a
 // disputed snapshot must not replace it.
 func (r *Replay) needsSnapshot() bool {
-	s := r.State()
+	s := r.cursor.State
 	if r.dispute.Holds(s) || slices.ContainsFunc(s.Sessions.Sorted(), func(s *grouplog.Session) bool { return !s.IsProxy() }) {
 		return false
 	}
@@ -150,17 +161,19 @@ func (r *Replay) needsSnapshot() bool {
 	return s.SnapshotDue() || s.IsReplayCostly(size) || s.StoredBytes()-size >= max(reclaimBytes, size/2)
 }
 
-// WriteDueSnapshot implements raftgroup.Replay.WriteDueSnapshot, which has the contract.
-func (r *Replay) WriteDueSnapshot(to io.Writer, random crypt.Random) (bool, error) {
+// WriteDueSnapshot writes a snapshot at Position for raftgroup.Host.StoreSnapshot, if one is due and the structure
+// has no subscriber that could produce it. It reports whether that is so.
+func (r *Replay) WriteDueSnapshot(to io.Writer, random io.Reader) (bool, error) {
 	if !r.needsSnapshot() {
 		return false, nil
 	}
 	return true, r.WriteSnapshot(to, random)
 }
 
-// WriteSnapshot implements raftgroup.Replay.WriteSnapshot.
-func (r *Replay) WriteSnapshot(to io.Writer, random crypt.Random) error {
-	s := r.State()
+// WriteSnapshot is WriteDueSnapshot for a snapshot that need not be due. It fails if digests contradict the snapshot
+// that the copy began with.
+func (r *Replay) WriteSnapshot(to io.Writer, random io.Reader) error {
+	s := r.cursor.State
 	if r.dispute.Holds(s) {
 		return fmt.Errorf("%w: the last snapshot may be wrong, so only a subscriber can replace it", api.ErrDiverged)
 	}
@@ -171,7 +184,7 @@ func (r *Replay) WriteSnapshot(to io.Writer, random crypt.Random) error {
 	if s.Encryption == nil {
 		return write(to)
 	}
-	sealed, err := s.Encryption.Active().NewWriter(to, r.ring, s.Index, random)
+	sealed, err := s.Encryption.Active().NewWriter(to, r.ring, s.Index, filler(random))
 	if err == nil {
 		err = write(sealed)
 	}
@@ -179,4 +192,11 @@ func (r *Replay) WriteSnapshot(to io.Writer, random crypt.Random) error {
 		err = sealed.Close()
 	}
 	return err
+}
+
+func filler(random io.Reader) crypt.Random {
+	return func(p []byte) error {
+		_, err := io.ReadFull(random, p)
+		return err
+	}
 }

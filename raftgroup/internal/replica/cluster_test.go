@@ -33,7 +33,10 @@ func (h stageHost) Replica(s id.Structure) (*replica.Replica, bool) {
 
 func (h stageHost) Manual(cfg api.SubscriptionConfig) (*subscription.Manual, error) {
 	m, err := h.SubscribeManually(cfg)
-	return (*subscription.Manual)(m), err
+	if err != nil {
+		return nil, err
+	}
+	return m.Manual, nil
 }
 
 func (stageHost) Record(meta []byte) (replica.StageRecord, error) {

@@ -51,7 +51,7 @@ func (dl *delivery) provideBase() bool {
 			return true // awaitBegin sees the end
 		}
 		err = cmp.Or(tooLarge, err)
-		if g := dl.source(); err == nil && g != nil && dl.supervisor.offerBase(g, data) {
+		if g := dl.source(); err == nil && g != nil && g.OfferBase(dl.supervisor, data) {
 			return true
 		}
 		if err != nil {

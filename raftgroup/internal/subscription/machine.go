@@ -23,7 +23,7 @@ import (
 // nil needs no rendezvous: between two calls the state is exactly that of the cursor.
 type machine struct {
 	*link
-	proposals interface{ seal() } // sealed when the machine fails
+	proposals *Proposals // sealed when the machine fails
 	progress  progress
 
 	watch  *time.Timer // of the delivery's goroutine; nil before the first call

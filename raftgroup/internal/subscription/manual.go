@@ -28,7 +28,8 @@ func NewManual(s *Subscription) *Manual {
 	return &Manual{s: s, d: deliverer{delivery: &s.delivery}}
 }
 
-// Offer implements raftgroup.Manual.Offer, which has the contract.
+// Offer proposes p, unless the window is full or p is refused (the error says
+// so): then it is not taken over.
 func (m *Manual) Offer(p []byte) error {
 	if isClosed(m.s.proposalsEnded) {
 		return m.s.why()
@@ -46,10 +47,12 @@ func (m *Manual) Offer(p []byte) error {
 	return nil
 }
 
-// Leave implements raftgroup.Manual.Leave, which has the contract.
+// Leave unsubscribes: Poll goes on until all that was sent is delivered.
 func (m *Manual) Leave() { m.s.proposals.seal() }
 
-// Poll implements raftgroup.Manual.Poll, which has the contract.
+// Poll returns the next commit, or nil for a nil; ok is false if there is
+// nothing now, ended true if there never will be. With a state machine, it makes all calls
+// that are due instead, and ok is false.
 func (m *Manual) Poll() (p []byte, ok, ended bool) {
 	if !m.Begin() {
 		ended = m.s.drainAt.Load() > 0 // nothing was ever delivered
@@ -148,7 +151,9 @@ func (m *Manual) Begin() bool {
 	return m.begun
 }
 
-// News implements raftgroup.Manual.News, which has the contract.
+// News reports whether something was committed, or ended, since it was last
+// asked: without that, Poll has nothing that it did not have then, but for a
+// snapshot that can be read now.
 func (m *Manual) News() bool {
 	delivered := m.noted != m.s.delivery.commits.count.Load()
 	m.noted = m.s.delivery.commits.count.Load()
@@ -160,7 +165,7 @@ func (m *Manual) News() bool {
 	}
 }
 
-// NextError implements raftgroup.Manual.NextError, which has the contract.
+// NextError takes the next error off the error channel's queue.
 func (m *Manual) NextError() (error, bool) { //nolint:revive // the error is the value
 	e, ok, _ := m.s.errs.next()
 	if e.read != nil {
@@ -169,7 +174,7 @@ func (m *Manual) NextError() (error, bool) { //nolint:revive // the error is the
 	return e.err, ok
 }
 
-// Group implements raftgroup.Manual.Group, which has the contract.
+// Group names the group that the subscription hangs on; false: none now.
 func (m *Manual) Group() (id.Group, bool) {
 	g := m.s.source()
 	if g == nil {
@@ -178,7 +183,8 @@ func (m *Manual) Group() (id.Group, bool) {
 	return g.Key(), true
 }
 
-// Describe implements raftgroup.Manual.Describe, which has the contract.
+// Describe says where the subscription stands, for a simulation that has found
+// something wrong.
 func (m *Manual) Describe() string {
 	s := m.s
 	out := fmt.Sprintf("session %d, window: %s; inbox %d, begun %t, left %t", s.proposals.prop.Session, &s.proposals.prop, len(s.proposals.inbox), m.begun, s.drainAt.Load() > 0)

@@ -17,7 +17,7 @@ const maxSpareInbox = 8192
 // the propose channel or from Send into the inbox, and from there into the window that the replica's step owns.
 type Proposals struct {
 	*link
-	delivery drainer
+	delivery *delivery // is told when nothing more can commit, which never blocks
 	progress *progress // of the state machine; nil: the user serves channels
 
 	pump         *pump // nil without a propose channel
@@ -38,12 +38,6 @@ type Proposals struct {
 
 	// Owned by the group's step; while there is no group, guarded by mu.
 	prop grouplog.Proposer
-}
-
-// drainer is the delivery, which Proposals tells when nothing more can commit. Its methods never block.
-type drainer interface {
-	notify()
-	endAt(index uint64)
 }
 
 // queued returns how many proposals are in the inbox, and whether the user has unsubscribed.

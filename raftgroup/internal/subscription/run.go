@@ -13,7 +13,7 @@ import (
 // to a quiesced replica.
 type delivery struct {
 	*link
-	supervisor supervisor
+	supervisor *Subscription
 	machine    *machine // nil: the user serves channels
 	commits    commitChannel
 	direct     directDelivery // lends commits and the deliverer to a step
@@ -42,13 +42,6 @@ type delivery struct {
 	due     *rendezvous
 	abandon *time.Timer // see shut
 	ending  bool        // the commit channel is closed, or about to be
-}
-
-// supervisor is what delivery needs of its subscription.
-type supervisor interface {
-	offerBase(g Source, data []byte) bool
-	Dismiss(cause error, index uint64)
-	finish()
 }
 
 // notify wakes the delivery; it never blocks.

@@ -186,5 +186,3 @@ func (s *Subscription) Report(err error) { s.report(err) }
 
 // WantBase asks for the provider's base. Runs in the step.
 func (s *Subscription) WantBase() { wakeup.Send(s.delivery.baseDue) }
-
-func (s *Subscription) offerBase(g Source, data []byte) bool { return g.OfferBase(s, data) }
