@@ -38,7 +38,7 @@ func (h *Host) Alter(ctx context.Context, s id.Structure, change api.OptionsChan
 	if _, err := h.askGroup(ctx, s, hints, wire.MethodAlter, req, &resp); err != nil {
 		return api.Options{}, fmt.Errorf("alter structure %s: %w", s, err)
 	}
-	return DecodeOptions(resp.Options), nil
+	return api.DecodeOptions(resp.Options), nil
 }
 
 // EndGroup commits the end of the incarnation of a structure that was born at

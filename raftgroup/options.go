@@ -1,8 +1,6 @@
 package raftgroup
 
 import (
-	"github.com/copycat-replication/copycat/internal/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
 
@@ -14,6 +12,3 @@ var (
 	// CopyCat than this one can read.
 	ErrNewerFormat = grouplog.ErrNewerFormat
 )
-
-// DecodeOptions reads options as they were encoded; of nil, the zero ones.
-func DecodeOptions(m *grouppb.Options) api.Options { return grouplog.DecodeOptions(m) }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog/catalogpb"
-	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -108,7 +107,7 @@ func (c barrierCommand) proto() *catalogpb.Command {
 
 func (c createCommand) proto() *catalogpb.Command {
 	return &catalogpb.Command{Create: &catalogpb.Create{
-		Structure: c.structure[:], Token: c.token[:], Members: encodeMembers(c.members),
+		Structure: c.structure[:], Token: c.token[:], Members: api.EncodeMembers(c.members),
 		Options: c.options.Encode(), Basis: c.basis, After: c.after, Empty: c.empty,
 	}}
 }
@@ -124,7 +123,7 @@ func (c deleteCommand) proto() *catalogpb.Command {
 func (c updateCommand) proto() *catalogpb.Command {
 	m := &catalogpb.UpdateMembers{
 		Structure: c.structure[:], Birth: c.incarnation.Birth, Recovery: c.incarnation.Recovery,
-		AsOf: c.asOf, Members: encodeMembers(c.members),
+		AsOf: c.asOf, Members: api.EncodeMembers(c.members),
 	}
 	if c.options != nil {
 		m.Options = c.options.Encode()
@@ -137,7 +136,7 @@ func decodeCreate(m *catalogpb.Create, version byte) (command, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := createCommand{structure: s, options: raftgroup.DecodeOptions(m.Options), basis: m.Basis, strict: version >= 2, empty: m.Empty}
+	c := createCommand{structure: s, options: api.DecodeOptions(m.Options), basis: m.Basis, strict: version >= 2, empty: m.Empty}
 	if c.strict {
 		c.after = m.After
 	}
@@ -178,7 +177,7 @@ func decodeUpdate(m *catalogpb.UpdateMembers, version byte) (command, error) {
 	}
 	c := updateCommand{structure: s, incarnation: id.Incarnation{Birth: m.Birth, Recovery: m.Recovery}, asOf: m.AsOf}
 	if m.Options != nil && version >= 2 {
-		o := raftgroup.DecodeOptions(m.Options)
+		o := api.DecodeOptions(m.Options)
 		c.options = &o
 	}
 	c.members, err = decodeMembers(m.Members)

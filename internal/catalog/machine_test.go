@@ -12,7 +12,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/copycat-replication/copycat/id"
-	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -182,7 +181,7 @@ func TestOptionsSurvive(t *testing.T) {
 			t.Fatalf("field %s: teach this test its kind", v.Type().Field(i).Name)
 		}
 	}
-	if got := raftgroup.DecodeOptions(o.Encode()); !reflect.DeepEqual(got, o) {
+	if got := api.DecodeOptions(o.Encode()); !reflect.DeepEqual(got, o) {
 		t.Fatalf("options %+v became %+v", o, got)
 	}
 }

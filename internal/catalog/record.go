@@ -8,7 +8,6 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog/catalogpb"
 	"github.com/copycat-replication/copycat/internal/grouppb"
-	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -102,11 +101,11 @@ func (r Record) encode() *catalogpb.Record {
 	if r.Deleted != 0 {
 		return m
 	}
-	m.Members, m.Options = encodeMembers(r.Members), r.Options.Encode()
+	m.Members, m.Options = api.EncodeMembers(r.Members), r.Options.Encode()
 	if r.Token != (api.Token{}) {
 		m.Token = r.Token[:]
 	}
-	m.Hint, m.HintAsOf, m.Label = encodeMembers(r.Hint), r.HintAsOf, r.Label.encode()
+	m.Hint, m.HintAsOf, m.Label = api.EncodeMembers(r.Hint), r.HintAsOf, r.Label.encode()
 	m.BeganEmpty = r.BeganEmpty
 	return m
 }
@@ -134,7 +133,7 @@ func decodeRecord(m *catalogpb.Record) (Record, error) {
 	if r.Hint, err = decodeMembers(m.Hint); err != nil {
 		return Record{}, fmt.Errorf("structure %s: %w", s, err)
 	}
-	r.Options, r.HintAsOf, r.Label = raftgroup.DecodeOptions(m.Options), m.HintAsOf, decodeLabel(m.Label)
+	r.Options, r.HintAsOf, r.Label = api.DecodeOptions(m.Options), m.HintAsOf, decodeLabel(m.Label)
 	r.BeganEmpty = m.BeganEmpty
 	return r, nil
 }
@@ -149,15 +148,6 @@ func decodeToken(b []byte) (api.Token, error) {
 		return t, fmt.Errorf("%w: no token", ErrInvalid)
 	}
 	return t, nil
-}
-
-func encodeMembers(members map[id.Replica]id.Node) []*grouppb.Member {
-	out := make([]*grouppb.Member, 0, len(members))
-	for _, r := range slices.Sorted(maps.Keys(members)) {
-		n := members[r]
-		out = append(out, &grouppb.Member{Replica: uint64(r), Node: n[:]})
-	}
-	return out
 }
 
 // decodeMembers refuses a replica or a node that stands there twice.
@@ -198,7 +188,7 @@ func checkFirstMembers(members map[id.Replica]id.Node) error {
 
 func encodeGenesis(g api.Genesis) *grouppb.Genesis {
 	return &grouppb.Genesis{
-		Structure: g.Group.Structure[:], Members: encodeMembers(g.Members),
+		Structure: g.Group.Structure[:], Members: api.EncodeMembers(g.Members),
 		Options: g.Options.Encode(), Token: g.Token[:], Succession: g.Succession.Encode(),
 	}
 }
@@ -213,7 +203,7 @@ func decodeGenesis(m *grouppb.Genesis) (api.Genesis, error) {
 	if err != nil {
 		return api.Genesis{}, err
 	}
-	g := api.Genesis{Group: id.Group{Structure: s}, Options: raftgroup.DecodeOptions(m.Options), Succession: api.DecodeSuccession(m.Succession)}
+	g := api.Genesis{Group: id.Group{Structure: s}, Options: api.DecodeOptions(m.Options), Succession: api.DecodeSuccession(m.Succession)}
 	if g.Token, err = decodeToken(m.Token); err != nil {
 		return api.Genesis{}, err
 	}

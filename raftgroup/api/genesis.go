@@ -1,6 +1,8 @@
 package api
 
 import (
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
@@ -68,4 +70,14 @@ func DecodeLeases(m *grouppb.Leases) *Leases {
 		return nil
 	}
 	return &Leases{Ended: time.Unix(0, m.Ended), TTL: time.Duration(m.Ttl)}
+}
+
+// EncodeMembers lists members by their ReplicaIDs.
+func EncodeMembers(members map[id.Replica]id.Node) []*grouppb.Member {
+	out := make([]*grouppb.Member, 0, len(members))
+	for _, r := range slices.Sorted(maps.Keys(members)) {
+		n := members[r]
+		out = append(out, &grouppb.Member{Replica: uint64(r), Node: n[:]})
+	}
+	return out
 }

@@ -59,6 +59,19 @@ func (o Options) Encode() *grouppb.Options {
 	}
 }
 
+// DecodeOptions reads options as they were encoded; of nil, the zero ones.
+func DecodeOptions(m *grouppb.Options) Options {
+	if m == nil {
+		return Options{}
+	}
+	return Options{
+		Voters: m.Voters, DataCenters: m.DataCenters, MaxSessions: m.MaxSessions,
+		SnapshotEntries: m.SnapshotEntries, SnapshotBytes: m.SnapshotBytes,
+		LearnersPerDataCenter: m.LearnersPerDataCenter, PinnedDataCenters: m.PinnedDataCenters, PreferredDataCenter: m.PreferredDataCenter,
+		ReadDelay: time.Duration(m.ReadDelay), VoterDataCenters: m.VoterDataCenters,
+	}
+}
+
 // MaxReadDelay bounds Options.ReadDelay. It is part of the log's meaning.
 const MaxReadDelay = 10 * time.Second
 

@@ -36,7 +36,7 @@ var ErrMalformed = errors.New("malformed export")
 
 // InfoOf summarizes a head.
 func InfoOf(h *grouppb.ExportHead) api.ExportInfo {
-	return api.ExportInfo{Commits: h.Commits, Options: grouplog.DecodeOptions(h.Options), Bytes: h.SnapshotBytes + h.LogBytes}
+	return api.ExportInfo{Commits: h.Commits, Options: api.DecodeOptions(h.Options), Bytes: h.SnapshotBytes + h.LogBytes}
 }
 
 // WriteRecord writes data with its length.

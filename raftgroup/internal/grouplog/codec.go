@@ -2,11 +2,10 @@ package grouplog
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 )
 
@@ -20,7 +19,7 @@ func (s *State) Clone() (*State, error) { return DecodeState(s.Group, s.Encode()
 func (s *State) Encode() []byte {
 	m := grouppb.State{
 		Version: 1 + uint32(s.Level), Index: s.Index, Term: s.Term, Commits: s.Commits, Bytes: s.bytes, Clock: s.Clock,
-		BaseSet: s.BaseSet, Conf: encodeConf(s.Conf), Members: EncodeMembers(s.Members), NextReplica: uint64(s.next),
+		BaseSet: s.BaseSet, Conf: encodeConf(s.Conf), Members: api.EncodeMembers(s.Members), NextReplica: uint64(s.next),
 		Options: s.Options.Encode(), Deleted: s.Deleted, Digests: s.Digests.Encode(), Epoch: s.Epoch.encode(),
 		ReadDelay:  s.ReadDelay.encode(),
 		Encryption: s.Encryption.encode(),
@@ -101,16 +100,6 @@ func DecodeState(group id.Group, data []byte) (*State, error) {
 		}
 	}
 	return s, nil
-}
-
-// EncodeMembers lists members by their ReplicaIDs.
-func EncodeMembers(members map[id.Replica]id.Node) []*grouppb.Member {
-	out := make([]*grouppb.Member, 0, len(members))
-	for _, r := range slices.Sorted(maps.Keys(members)) {
-		n := members[r]
-		out = append(out, &grouppb.Member{Replica: uint64(r), Node: n[:]})
-	}
-	return out
 }
 
 // DecodeMembers reads what EncodeMembers has written.

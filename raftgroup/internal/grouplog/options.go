@@ -2,7 +2,6 @@ package grouplog
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -17,20 +16,7 @@ type Options = api.Options
 
 const lastOption = api.OptionVoterDataCenters
 
-// DecodeOptions reads options as they were encoded; of nil, the zero ones.
-func DecodeOptions(m *grouppb.Options) Options {
-	if m == nil {
-		return Options{}
-	}
-	return Options{
-		Voters: m.Voters, DataCenters: m.DataCenters, MaxSessions: m.MaxSessions,
-		SnapshotEntries: m.SnapshotEntries, SnapshotBytes: m.SnapshotBytes,
-		LearnersPerDataCenter: m.LearnersPerDataCenter, PinnedDataCenters: m.PinnedDataCenters, PreferredDataCenter: m.PreferredDataCenter,
-		ReadDelay: time.Duration(m.ReadDelay), VoterDataCenters: m.VoterDataCenters,
-	}
-}
-
-func decodeOptions(m *grouppb.Options) Options { return DecodeOptions(m).WithDefaults() }
+func decodeOptions(m *grouppb.Options) Options { return api.DecodeOptions(m).WithDefaults() }
 
 // DecodeChange refuses a field that this binary does not know: a newer one
 // would decide otherwise.
@@ -38,7 +24,7 @@ func DecodeChange(m *grouppb.OptionsChange) (api.OptionsChange, error) {
 	if m == nil || m.Options == nil {
 		return api.OptionsChange{}, fmt.Errorf("%w: a change of options without any", ErrMalformedEntry)
 	}
-	c := api.OptionsChange{Options: DecodeOptions(m.Options)}
+	c := api.OptionsChange{Options: api.DecodeOptions(m.Options)}
 	for _, f := range m.Fields {
 		if f == 0 || f > uint32(lastOption) {
 			return api.OptionsChange{}, fmt.Errorf("%w: option %d", ErrNewerFormat, f)

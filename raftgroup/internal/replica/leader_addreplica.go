@@ -60,11 +60,11 @@ func (ask Join) serve(g *Replica, reply func(wire.ProtoMessage, error)) {
 			reply(nil, err)
 			return
 		}
-		resp := &grouppb.JoinResponse{Genesis: wire.EncodeGenesis(g.genesis), Replica: uint64(o.Intent), Members: grouplog.EncodeMembers(g.state.Members)}
+		resp := &grouppb.JoinResponse{Genesis: wire.EncodeGenesis(g.genesis), Replica: uint64(o.Intent), Members: api.EncodeMembers(g.state.Members)}
 		resp.Reusable = g.mayReuse(ask.Request.Parked) // as of the intent, which may follow a rotation
 		if g.snaps.Held().Index != 0 {
 			resp.Snapshot, resp.Term = grouplog.EncodeRef(g.snaps.Held()), g.rn.term()
-			resp.Joiners = grouplog.EncodeMembers(g.state.EarlierJoiners(o.Intent, g.snaps.Held().Index))
+			resp.Joiners = api.EncodeMembers(g.state.EarlierJoiners(o.Intent, g.snaps.Held().Index))
 		}
 		if seed < g.snaps.Held().Index {
 			resp.LogStart = seed + 1

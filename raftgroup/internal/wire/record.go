@@ -22,7 +22,7 @@ const (
 func EncodeGenesis(gn api.Genesis) *grouppb.Genesis {
 	return &grouppb.Genesis{
 		Structure: gn.Group.Structure[:], Birth: gn.Group.Incarnation.Birth, Recovery: gn.Group.Incarnation.Recovery,
-		Members: grouplog.EncodeMembers(gn.Members), Options: gn.Options.WithDefaults().Encode(), Token: gn.Token[:],
+		Members: api.EncodeMembers(gn.Members), Options: gn.Options.WithDefaults().Encode(), Token: gn.Token[:],
 		Succession: gn.Succession.Encode(),
 	}
 }
@@ -42,7 +42,7 @@ func DecodeGenesis(m *grouppb.Genesis) (api.Genesis, error) {
 	}
 	gn := api.Genesis{
 		Group:   id.Group{Structure: s, Incarnation: id.Incarnation{Birth: m.Birth, Recovery: m.Recovery}},
-		Members: members, Options: grouplog.DecodeOptions(m.Options).WithDefaults(), Succession: api.DecodeSuccession(m.Succession),
+		Members: members, Options: api.DecodeOptions(m.Options).WithDefaults(), Succession: api.DecodeSuccession(m.Succession),
 	}
 	copy(gn.Token[:], m.Token)
 	return gn, nil
