@@ -103,7 +103,7 @@ func (m *member) places() []string {
 }
 
 type counters struct {
-	reminders, malformed, foreign, dropped, refused atomic.Uint64
+	reminders, malformed, foreign, dropped atomic.Uint64
 }
 
 // statement is what this node says of itself.
@@ -281,7 +281,7 @@ func (m *member) node(node id.Node) Node {
 
 // PublishChanges changes the list of what this node hosts, for the groups whose replica is new, changed or gone,
 // each named once. It does not block, and the slices stay the caller's. More than 131,072 replicas are too many:
-// then the list stays as it was, which is logged and counted in Stats.Refused.
+// then the list stays as it was, which is logged.
 func (g *Gossip) PublishChanges(hosted []Replica, gone []id.Group) {
 	g.tracker.mu.Lock()
 	if g.tracker.closed || g.tracker.left {
@@ -291,7 +291,6 @@ func (g *Gossip) PublishChanges(hosted []Replica, gone []id.Group) {
 	from, to, whole, err := g.tracker.directory.amend(hosted, gone)
 	if err != nil {
 		g.tracker.mu.Unlock()
-		g.counters.refused.Add(1)
 		g.log.Error("publishing replicas", "error", err)
 		return
 	}
@@ -339,12 +338,12 @@ func (g *Gossip) Changed() <-chan struct{} {
 func (g *Gossip) Stats() Stats {
 	c := &g.counters
 	s := Stats{
-		Reminders: c.reminders.Load(), Malformed: c.malformed.Load(), Foreign: c.foreign.Load(), Dropped: c.dropped.Load(), Refused: c.refused.Load(),
+		Reminders: c.reminders.Load(), Malformed: c.malformed.Load(), Foreign: c.foreign.Load(), Dropped: c.dropped.Load(),
 		Queued: g.tracker.queue.NumQueued(), Health: g.list.Load().GetHealthScore(),
 	}
 	g.tracker.mu.RLock()
 	defer g.tracker.mu.RUnlock()
-	s.Nodes, s.Alive, s.Replicas, s.Changes = 1+len(g.tracker.members), 1, g.tracker.directory.live, g.tracker.changes
+	s.Nodes, s.Alive, s.Replicas = 1+len(g.tracker.members), 1, g.tracker.directory.live
 	for _, m := range g.tracker.members {
 		if m.alive {
 			s.Alive++

@@ -92,7 +92,6 @@ func (t *tracker) takeEvent(e nodeEvent) {
 		return
 	case e.alive:
 		if err := t.directory.setAlive(e.node, e.identity.incarnation, t.elapsed(now)); err != nil {
-			t.counters.refused.Add(1)
 			return
 		}
 		t.directory.setNonVoting(e.node, e.identity.nonVoting)
@@ -241,7 +240,6 @@ func (t *tracker) apply(u *update) outcome {
 	}
 	t.mu.Unlock()
 	if errors.Is(err, ErrTooMany) {
-		t.counters.refused.Add(1)
 		t.log.Debug("refusing an update", "error", err)
 	}
 	return out

@@ -36,7 +36,6 @@ type tracker struct {
 	directory *directory
 	members   map[id.Node]*member // self is not in it
 	changed   chan struct{}
-	changes   uint64
 	answering map[id.Node]bool // askers whose answer is being sent
 	left      bool
 	closed    bool
@@ -90,7 +89,6 @@ func (t *tracker) broadcastOwn(updates []update) {
 
 // notifyLocked fires Changed. The caller holds mu.
 func (t *tracker) notifyLocked() {
-	t.changes++
 	close(t.changed)
 	t.changed = make(chan struct{})
 }

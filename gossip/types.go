@@ -53,17 +53,15 @@ type Holding struct {
 
 // Stats counts what a Gossip did since Start. Nodes to Behind are gauges.
 type Stats struct {
-	Nodes    int    // known nodes of the cluster, self and dead ones included
-	Alive    int    // of these, alive
-	Replicas int    // replicas in the directory, self's included
-	Behind   int    // nodes whose list this node knows to be incomplete
-	Queued   int    // broadcasts that wait for packets
-	Health   int    // memberlist's health score: 0 is well, larger is slower
-	Changes  uint64 // how often Changed fired
+	Nodes    int // known nodes of the cluster, self and dead ones included
+	Alive    int // of these, alive
+	Replicas int // replicas in the directory, self's included
+	Behind   int // nodes whose list this node knows to be incomplete
+	Queued   int // broadcasts that wait for packets
+	Health   int // memberlist's health score: 0 is well, larger is slower
 
 	Reminders uint64 // packets that told a peer how far recent lists reach
 	Malformed uint64 // messages that could not be decoded
 	Foreign   uint64 // contacts and messages of another cluster
 	Dropped   uint64 // messages dropped at a full queue, and broadcasts pruned
-	Refused   uint64 // updates refused at a bound of the directory
 }

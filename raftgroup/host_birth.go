@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
@@ -156,7 +155,6 @@ func (h *Host) DiscardPrepared(ctx context.Context, token api.Token) error {
 // PreparedReplica is a replica whose birth this node does not know the outcome of.
 type PreparedReplica struct {
 	Genesis api.Genesis
-	Created time.Time
 	group   *replica.Replica
 }
 

@@ -58,8 +58,8 @@ func (reg *registry) Register(g *replica.Replica) {
 		h.rt.News.Add(1)
 	}
 	reg.byToken[g.Genesis().Token] = g
-	if created, prepared := g.Prepared(); prepared {
-		reg.prepared[g.Genesis().Token] = PreparedReplica{Genesis: *g.Genesis(), Created: created, group: g}
+	if g.IsPrepared() {
+		reg.prepared[g.Genesis().Token] = PreparedReplica{Genesis: *g.Genesis(), group: g}
 		return
 	}
 	if reg.prepared[g.Genesis().Token].group == g {

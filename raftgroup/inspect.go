@@ -26,7 +26,6 @@ type ReplicaRecord struct {
 	Options  api.Options            // that it was born with
 	Snapshot snapshot.Ref           // the newest one held; zero: none
 	Previous snapshot.Ref           // the one before
-	Created  time.Time
 	// Quarantine says why the replica is in PhaseQuarantined; nil in any other phase.
 	Quarantine *api.Quarantine
 }
@@ -42,7 +41,7 @@ func DecodeReplica(meta []byte) (ReplicaRecord, error) {
 	}
 	r := ReplicaRecord{
 		Version: m.Version, Group: genesis.Group, Replica: id.Replica(m.Replica), Phase: phaseName(&m),
-		First: genesis.Members, Options: genesis.Options, Created: time.Unix(0, m.Created),
+		First: genesis.Members, Options: genesis.Options,
 	}
 	if m.Phase == grouppb.Replica_SUPERSEDED && m.Quarantine != nil {
 		r.Phase, r.Quarantine = PhaseQuarantined, new(wire.DecodeQuarantine(r.Group, r.Replica, m.Quarantine))
@@ -59,12 +58,10 @@ func DecodeReplica(meta []byte) (ReplicaRecord, error) {
 // LogView is what a replica's log says, as of one index.
 type LogView struct {
 	Index    uint64
-	Term     uint64 // of the entry at Index
 	Commits  uint64 // N
 	Voters   map[id.Replica]id.Node
 	Outgoing map[id.Replica]id.Node // the voters before, while the membership changes
 	Learners map[id.Replica]id.Node
-	Options  api.Options
 	Sessions int
 	Deleted  bool
 	Clock    time.Time // the leader's clock
@@ -155,7 +152,7 @@ func rebuildOf(data []byte) Rebuild {
 // viewOf says what a state comes to.
 func viewOf(s *grouplog.State, rebuilt []Rebuild) LogView {
 	v := LogView{
-		Index: s.Index, Term: s.Term, Commits: s.Commits, Options: s.Options, Sessions: len(s.Sessions.Live),
+		Index: s.Index, Commits: s.Commits, Sessions: len(s.Sessions.Live),
 		Deleted: s.Deleted, Clock: time.Unix(0, s.Clock), Rebuilt: rebuilt,
 	}
 	some := func(replicas []uint64) map[id.Replica]id.Node {

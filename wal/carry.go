@@ -43,7 +43,6 @@ func (w *writer) carry(jobs []moveJob) error {
 		return err
 	}
 	w.count.coldMoved.Add(moved)
-	w.count.carried.Add(uint64(len(frames)))
 	w.run.wake() // to seal
 	return nil
 }

@@ -36,8 +36,7 @@ type Expectation struct {
 
 // Findings is what recovery found, before any of it is made permanent.
 type Findings struct {
-	Identity uint64
-	Groups   []GroupState // the intact ones
+	Groups []GroupState // the intact ones
 	// Missing is not nil if a segment is missing or cut short, and groups are lost or quarantined
 	// because of it. Losses that an earlier Open accepted do not count.
 	Missing *DamageError
@@ -70,7 +69,7 @@ func (r *recovery) checkEnd(numbers []uint64) {
 // findings sums up a recovery that has run.
 func (r *recovery) findings() Findings {
 	l := r.l
-	f := Findings{Identity: l.identity, Groups: l.Groups(), UnknownGroup: r.unknownGroup}
+	f := Findings{Groups: l.Groups(), UnknownGroup: r.unknownGroup}
 	for number := range l.index.suspects {
 		if !r.quarantined[number] {
 			f.Quarantined++

@@ -62,10 +62,10 @@ func newLog(o Options) *Log {
 }
 
 type counters struct {
-	batches, frames, bytes, refused             atomic.Uint64
-	cacheHits, diskReads, coldReads             atomic.Uint64
-	coldMoved, carried, segments, reused, freed atomic.Uint64
-	lost                                        atomic.Uint64
+	batches, bytes, refused            atomic.Uint64
+	cacheHits, diskReads, coldReads    atomic.Uint64
+	coldMoved, segments, reused, freed atomic.Uint64
+	lost                               atomic.Uint64
 }
 
 // NewGroup returns the next local group number, never given out before, not
@@ -173,9 +173,9 @@ func (l *Log) Damages() []*DamageError { return slices.Clone(l.damages) }
 // Stats returns the counters.
 func (l *Log) Stats() Stats {
 	s := Stats{
-		Batches: l.count.batches.Load(), Frames: l.count.frames.Load(), BytesWritten: l.count.bytes.Load(),
+		Batches: l.count.batches.Load(), BytesWritten: l.count.bytes.Load(),
 		Refused: l.count.refused.Load(), CacheHits: l.count.cacheHits.Load(), DiskReads: l.count.diskReads.Load(),
-		ColdReads: l.count.coldReads.Load(), ColdMoved: l.count.coldMoved.Load(), Carried: l.count.carried.Load(),
+		ColdReads: l.count.coldReads.Load(), ColdMoved: l.count.coldMoved.Load(),
 		SegmentsMade: l.count.segments.Load(), SegmentsReused: l.count.reused.Load(), SegmentsFreed: l.count.freed.Load(), Lost: l.count.lost.Load(),
 	}
 	s.QueuedUpdates, s.QueuedBytes = l.queue.load()
@@ -183,7 +183,7 @@ func (l *Log) Stats() Stats {
 	s.ColdEntries, s.ColdBytes = l.index.coldSize()
 	l.index.mu.RLock()
 	defer l.index.mu.RUnlock()
-	s.Groups, s.Segments, s.CacheBytes = len(l.index.groups), len(l.index.order), l.index.cache.bytes
+	s.Segments, s.CacheBytes = len(l.index.order), l.index.cache.bytes
 	s.Suspects = len(l.index.suspects)
 	for _, seg := range l.index.order {
 		s.SegmentBytes += seg.end

@@ -121,7 +121,6 @@ type Suspect struct {
 
 // Stats is a snapshot of the log's counters.
 type Stats struct {
-	Groups        int
 	Suspects      int
 	Segments      int
 	SegmentBytes  int64 // what the segments hold, without what is preallocated
@@ -133,14 +132,12 @@ type Stats struct {
 	ColdFailed    bool // nothing moves to the cold store: it does not open, or a write to it failed, which is for this life
 
 	Batches      uint64 // written since Open, seals included
-	Frames       uint64
 	BytesWritten uint64
 	Refused      uint64 // updates refused for lack of space
 	CacheHits    uint64 // entries read from memory
 	DiskReads    uint64 // entries read from segments
 	ColdReads    uint64 // entries read from the cold store
 	ColdMoved    uint64 // entries moved to the cold store
-	Carried      uint64 // entries and states carried to a newer segment
 	SegmentsMade uint64
 	// SegmentsReused are those of SegmentsMade whose files were of freed ones.
 	SegmentsReused uint64

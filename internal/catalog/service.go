@@ -36,8 +36,6 @@ type Config struct {
 	// Patience is how long a prepared replica is left to its creator, counted
 	// from when this process first saw it. Default 10 s.
 	Patience time.Duration
-	// MaxRequests bounds what this node asks at the same time. Default 1,024.
-	MaxRequests int
 	// MaxPrepared bounds the replicas that others may have prepared here and
 	// whose births are not decided. Default 4,096.
 	MaxPrepared int
@@ -50,7 +48,6 @@ func (c Config) withDefaults() Config {
 	}
 	c.CallTimeout = cmp.Or(c.CallTimeout, 3*time.Second)
 	c.Patience = cmp.Or(c.Patience, 10*time.Second)
-	c.MaxRequests = cmp.Or(c.MaxRequests, 1024)
 	c.MaxPrepared = cmp.Or(c.MaxPrepared, 4096)
 	return c
 }
@@ -68,7 +65,7 @@ func (c Config) check() error {
 		return fmt.Errorf("%w: no node ID", ErrInvalid)
 	case c.Engine == nil, c.Network == nil, c.Directory == nil, c.Clock == nil:
 		return fmt.Errorf("%w: engine, network, directory and clock are needed", ErrInvalid)
-	case c.CallTimeout < 0, c.Patience < 0, c.MaxRequests < 0, c.MaxPrepared < 0:
+	case c.CallTimeout < 0, c.Patience < 0, c.MaxPrepared < 0:
 		return fmt.Errorf("%w: negative bound", ErrInvalid)
 	}
 	return nil
@@ -110,6 +107,9 @@ type env struct {
 // writes on several nodes.
 const maxBirths = 256
 
+// maxRequests bounds what this node asks at the same time.
+const maxRequests = 1024
+
 // New subscribes to the catalog and starts the service. The subscription
 // attaches when this node gets a replica of the catalog, and waits until then.
 func New(cfg Config) (*Service, error) {
@@ -138,7 +138,7 @@ func assemble(cfg Config) *Service {
 	cfg = cfg.withDefaults()
 	s := &Service{env: env{cfg: cfg, log: cfg.Logger.With("service", "catalog"), tasks: cfg.Tasks}, served: make(chan struct{}, MaxServed)}
 	s.follower = follower{env: &s.env, more: make(chan struct{}, 1), machine: NewMachine(), waiting: make(map[Nonce]*waiter)}
-	s.client = client{env: &s.env, follower: &s.follower, slots: semaphore{free: cfg.MaxRequests}}
+	s.client = client{env: &s.env, follower: &s.follower, slots: semaphore{free: maxRequests}}
 	s.creator = creator{env: &s.env, client: &s.client, births: semaphore{free: maxBirths}}
 	s.deferred = deferredVoters{env: &s.env, follower: &s.follower, client: &s.client, creator: &s.creator, queued: make(map[id.Group]*voterCheck)}
 	s.sweeper = sweeper{env: &s.env, follower: &s.follower, client: &s.client, creator: &s.creator}

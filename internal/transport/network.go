@@ -18,9 +18,6 @@ type Network interface {
 	Dial(ctx context.Context, address string) (net.Conn, error)
 }
 
-// TCP returns the network that a Config without one uses.
-func TCP() Network { return tcp{} }
-
 // tcp is the real network.
 type tcp struct{}
 

@@ -46,7 +46,6 @@ type Event struct {
 	At      time.Time
 	Replica id.Replica // the leader, or the replica that was lost or replaced
 	Node    id.Node    // its node; zero if not known here
-	By      id.Replica // the replacement
-	ByNode  id.Node
-	Joined  bool // the leader has not changed: it is the first that a new replica sees
+	ByNode  id.Node    // that of the replacement
+	Joined  bool       // the leader has not changed: it is the first that a new replica sees
 }

@@ -121,14 +121,14 @@ func (p *delayProgram) noteDeletion(err error) {
 }
 
 func (p *delayProgram) read(ctx context.Context) {
-	w, sub, began := p.w, p.m.Subscription(), p.w.now
-	before, _ := sub.ReadCounts()
+	w, host, sub, began := p.w, p.n.host, p.m.Subscription(), p.w.now
+	before, _ := host.ReadCounts()
 	if err := sub.ReadBarrier(ctx); err != nil {
 		p.noteDeletion(err)
 		return
 	}
 	w.histories.add(p.incarnation(), delayOp{opRead, p.count, p.n.number, began, w.now})
-	if local, _ := sub.ReadCounts(); !w.quiet {
+	if local, _ := host.ReadCounts(); !w.quiet {
 		w.seen["reads"]++
 		w.seen["local reads"] += int(local - before)
 	}

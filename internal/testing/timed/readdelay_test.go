@@ -112,7 +112,7 @@ func TestReadDelayMakesReadsLocal(t *testing.T) {
 		for i, k := range all {
 			k.warm()
 			var slowest time.Duration
-			_, remote := k.ReadCounts()
+			_, remote := c.Nodes[i].Host.ReadCounts()
 			stop := every(time.Millisecond, func() { slowest = max(slowest, took(func() { k.read() })) })
 			for j, writer := range all {
 				if write := took(func() { writer.after(0) }); write < readDelay || write > plain[j]+readDelay+readDelay/50 {
@@ -120,7 +120,7 @@ func TestReadDelayMakesReadsLocal(t *testing.T) {
 				}
 			}
 			stop()
-			if _, now := k.ReadCounts(); now != remote || slowest > 100*time.Millisecond+readDelay/8+readDelay*2/13+5*time.Millisecond {
+			if _, now := c.Nodes[i].Host.ReadCounts(); now != remote || slowest > 100*time.Millisecond+readDelay/8+readDelay*2/13+5*time.Millisecond {
 				t.Errorf("node %d: %d round trips, and the slowest read took %s", i, now-remote, slowest)
 			}
 		}
@@ -391,9 +391,9 @@ func TestShortReadDelayNamesOneThatWouldDo(t *testing.T) {
 		}
 		c.must(c.tryDelay(0, far.Enough))
 		time.Sleep(time.Second)
-		_, before := all[2].ReadCounts()
+		_, before := c.Nodes[2].Host.ReadCounts()
 		time.Sleep(time.Second)
-		if _, after := all[2].ReadCounts(); after != before || short(2).Enough != 0 {
+		if _, after := c.Nodes[2].Host.ReadCounts(); after != before || short(2).Enough != 0 {
 			t.Errorf("with %s: %d round trips, %+v", far.Enough, after-before, short(2))
 		}
 	})

@@ -185,5 +185,5 @@ func (l *Leader) Skips(c *Clock, cfg *hostenv.Config, load Load, checksVoters bo
 	if checksVoters {
 		pause = min(pause, MaxPause/2) // the check ends by a tick, and its caller does not wait for long
 	}
-	return c.skips(cfg, pause)
+	return c.skips(pause)
 }

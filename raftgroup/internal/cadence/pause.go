@@ -60,14 +60,14 @@ func (c *Clock) FollowPause(m *raftpb.Message) (repeatAck bool) {
 // FollowerSkips is how many ticks a follower leaves out after each that counts, once its leader has been silent so long.
 func (c *Clock) FollowerSkips(cfg *hostenv.Config, silence time.Duration) uint8 {
 	left := 2*c.Pause(cfg) - silence
-	return c.skips(cfg, uint8(min(max(left/cfg.TickInterval, 0), time.Duration(c.pause))))
+	return c.skips(uint8(min(max(left/cfg.TickInterval, 0), time.Duration(c.pause))))
 }
 
-// skips turns a pause into ticks to leave out. Where long round trips or the configuration make heartbeats rare,
+// skips turns a pause into ticks to leave out. Where long round trips make heartbeats rare,
 // they do not become rarer.
-func (c *Clock) skips(cfg *hostenv.Config, pause uint8) uint8 {
-	if ticks := int(pause) / cfg.HeartbeatTicks; ticks > int(max(c.factor, 1)) {
-		return uint8(ticks - 1)
+func (c *Clock) skips(pause uint8) uint8 {
+	if int(pause) > int(max(c.factor, 1)) {
+		return pause - 1
 	}
 	return 0
 }

@@ -33,7 +33,7 @@ func TestTranscripts(t *testing.T) {
 	t.Parallel()
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		p := &pair{st: fixture.NewTestState(), now: fixture.T0}
-		p.cfg.TickInterval, p.cfg.HeartbeatTicks, p.cfg.ElectionTicks, p.cfg.SlowClockPause = 100*time.Millisecond, 1, 10, 3
+		p.cfg.TickInterval, p.cfg.ElectionTicks, p.cfg.SlowClockPause = 100*time.Millisecond, 10, 3
 		p.leader.OnRole(p.now)
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			p.setFacts(t, d)

@@ -16,11 +16,6 @@ func (s *Session) IsProxy() bool { return bytes.HasPrefix(s.Nonce[:], proxyMark)
 // OutlivesNode reports whether the session's owner may rely on it for its TTL, whatever happens to its node.
 func (s *Session) OutlivesNode() bool { return s.TTL > 0 && s.IsProxy() }
 
-func (t *SessionTable) isProxy(session uint64) bool {
-	s := t.Live[session]
-	return s != nil && s.IsProxy()
-}
-
 // HasProducer reports whether any session could produce a snapshot.
 func (t *SessionTable) HasProducer() bool {
 	for _, s := range t.Live {

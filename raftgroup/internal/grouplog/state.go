@@ -77,7 +77,6 @@ type Outcome struct {
 	Node     id.Node
 	OK       bool // the record took effect
 	Repeated bool // the session that it opens lives already
-	Proxy    bool // the session that it closes or expires is a proxy's
 	Ended    []uint64
 	EndedTTL time.Duration // the longest of the sessions that a recovery has ended
 
@@ -152,10 +151,10 @@ func (s *State) applyNormal(data []byte, o *Outcome) error {
 	case *grouppb.SessionOpen:
 		return s.applyOpen(m, o)
 	case *grouppb.SessionClose:
-		o.Session, o.Proxy = m.Session, s.Sessions.isProxy(m.Session)
+		o.Session = m.Session
 		o.OK = s.Sessions.end(m.Session)
 	case *grouppb.SessionExpire:
-		o.Session, o.Proxy = m.Session, s.Sessions.isProxy(m.Session)
+		o.Session = m.Session
 		o.OK = s.Sessions.expire(m.Session, m.Last)
 	case *grouppb.Base:
 		s.applyBase(m, o)

@@ -70,10 +70,9 @@ type Config struct {
 	// Workers is the size of the pool that steps groups. Default 4: steps do
 	// not block, except for rare reads of the log. A worker that blocks for a tick is replaced.
 	Workers int
-	// ElectionTicks and HeartbeatTicks are raft's, in calls of Tick. Default
-	// 10 and 1: with a tick of 100 ms a dead leader is noticed after 1 to 2 s.
-	ElectionTicks  int
-	HeartbeatTicks int
+	// ElectionTicks is raft's, in calls of Tick; a heartbeat is due with each. Default
+	// 10: with a tick of 100 ms a dead leader is noticed after 1 to 2 s.
+	ElectionTicks int
 	// SlowClockThreshold is how many groups of the node must be awake for its leaders to send
 	// heartbeats every SlowClockPause ticks only. Each time as many groups more add a tick, up to twenty,
 	// or twice ElectionTicks. While a quarter as many wait for a worker, commits in flight go before new proposals.
@@ -164,7 +163,6 @@ func WithDefaults(c Config) Config {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Workers = cmp.Or(c.Workers, 4)
 	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
-	c.HeartbeatTicks = cmp.Or(c.HeartbeatTicks, 1)
 	c.TickInterval = cmp.Or(c.TickInterval, 100*time.Millisecond)
 	c.CompactionTail = cmp.Or(c.CompactionTail, 1024)
 	c.CompactionBytes = cmp.Or(c.CompactionBytes, 128<<20)

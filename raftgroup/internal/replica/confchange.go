@@ -44,7 +44,7 @@ func (g *Replica) onConfChange(o *grouplog.Outcome) {
 		g.leader.changeIndex = g.lastIndex
 		g.leader.rebalancer.OnMembers(g.now, g.state)
 		if replaced {
-			g.emit(api.Event{Kind: api.EventReplicaReplaced, Replica: ended.old, Node: ended.oldNode, By: ended.by, ByNode: ended.byNode})
+			g.emit(api.Event{Kind: api.EventReplicaReplaced, Replica: ended.old, Node: ended.oldNode, ByNode: ended.byNode})
 		}
 	}
 	if g.isLeader() && o.Conf.AsV2().LeaveJoint() {

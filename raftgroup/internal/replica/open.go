@@ -144,7 +144,7 @@ func (g *Replica) startRaft(st wal.GroupState) (err error) {
 	rn, err := raft.NewRawNode(&raft.Config{
 		ID:                        uint64(g.self),
 		ElectionTick:              g.host.ElectionTicks,
-		HeartbeatTick:             g.host.HeartbeatTicks,
+		HeartbeatTick:             1,
 		Storage:                   raftLog{g.store, g},
 		Applied:                   g.state.Index,
 		AsyncStorageWrites:        true,

@@ -136,10 +136,8 @@ func (g *Replica) Snapshot() snapshot.Ref {
 	return snapshot.Ref{}
 }
 
-// Prepared reports whether the replica waits for Start, and when it was created. Only Registry.Register may call it.
-func (g *Replica) Prepared() (created time.Time, prepared bool) {
-	return time.Unix(0, g.record.Created), g.record.Phase == grouppb.Replica_PREPARED
-}
+// IsPrepared reports whether the replica waits for Start. Only Registry.Register may call it.
+func (g *Replica) IsPrepared() bool { return g.record.Phase == grouppb.Replica_PREPARED }
 
 // noteError has GroupStatus show what last went wrong, of what the replica survives.
 func (g *Replica) noteError(err error) { g.lastError, g.statusDirty = err, true }

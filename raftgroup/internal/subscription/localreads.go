@@ -25,11 +25,10 @@ const (
 
 // localReads exists from a subscription's first read with a delay.
 type localReads struct {
-	results       atomic.Pointer[readdelay.Results] // written under mu
-	wanted        atomic.Bool                       // there was a read since the last renewal
-	renewing      atomic.Bool
-	inFlight      atomic.Int32
-	local, remote atomic.Uint64
+	results  atomic.Pointer[readdelay.Results] // written under mu
+	wanted   atomic.Bool                       // there was a read since the last renewal
+	renewing atomic.Bool
+	inFlight atomic.Int32
 
 	mu         sync.Mutex
 	roundTrips readdelay.RoundTrips
@@ -49,10 +48,8 @@ func (q *Reads) cachedPoint(ctx context.Context) (_ ReadPoint, due int64, ok boo
 	q.keepRenewing(l)
 	p, ok := l.results.Load().Choose(gate, q.progress.abandoned.Load(), q.env.BootClock.Now())
 	if ok {
-		l.local.Add(1)
 		q.env.LocalReads.Add(1)
 	} else {
-		l.remote.Add(1)
 		q.env.RemoteReads.Add(1)
 	}
 	return ReadPoint{Index: p.Index, Time: p.Earliest}, p.Latest, ok
@@ -117,17 +114,6 @@ func (q *Reads) renewResults(l *localReads) {
 			_, _ = q.readIndex(ctx) // a reader without a result gets the error from its own round trip
 		})
 	}
-}
-
-// ReadCounts implements raftgroup.Subscription.ReadCounts, which has the contract. q may be nil.
-func (q *Reads) ReadCounts() (local, remote uint64) {
-	if q == nil {
-		return 0, 0
-	}
-	if l := q.local.Load(); l != nil {
-		return l.local.Load(), l.remote.Load()
-	}
-	return 0, 0
 }
 
 // addShortDelay reports a delay that does not cover this node's round trip.
