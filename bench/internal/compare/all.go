@@ -12,7 +12,7 @@ import (
 )
 
 const allUsage = `bench all measures everything that docs/performance.md shows, and writes the tables and
-plots in bench/results. It needs an idle machine, about 100 minutes on two cores, 40 GB of disk,
+plots in bench/results. It needs an idle machine, about 110 minutes on two cores, 40 GB of disk,
 8 GB of memory and the git history. As root it emulates the WAN with network namespaces.
 
 A run that other programs disturb is repeated. If three attempts are disturbed, its scenario keeps

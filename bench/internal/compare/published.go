@@ -23,7 +23,7 @@ func published() []scenario {
 			about: "The cluster of the headline with a cluster key, which encrypts the traffic between its nodes, against the same cluster in clear text. Blocking callers at the leader.",
 		},
 		{
-			name: "bytes", cases: largeChanges(), seconds: 3, warmup: 1.5, dir: "/dev/shm",
+			name: "bytes", cases: largeChanges(), seconds: 3, warmup: 2, dir: "/dev/shm",
 			about: "Large changes with the files in memory, with and without a cluster key. The peers send clear text. Proposals and channels have a process for each node. Puts go to a map of 32 MiB, on three nodes in one process.",
 		},
 		{
