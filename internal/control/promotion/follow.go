@@ -181,15 +181,9 @@ type incarnations struct {
 }
 
 // ask also tells both nodes each other's timeline.
-func (s *Service) ask(ctx context.Context, peer id.Node, q question) (a incarnations) {
+func (s *Service) ask(ctx context.Context, peer id.Node, q question) incarnations {
 	q.Timeline = s.Timelines.Current()
-	data, err := json.Marshal(q)
-	if err == nil {
-		data, err = s.Transport.Call(ctx, peer, rpc.MethodIncarnations, data)
-	}
-	if err == nil {
-		err = json.Unmarshal(data, &a)
-	}
+	a, err := rpc.CallJSON[incarnations](ctx, s.Transport, peer, rpc.MethodIncarnations, q)
 	a.err = err
 	s.Timelines.Hear(peer, a.History.Last())
 	return a

@@ -2,6 +2,7 @@ package rpc
 
 import (
 	"context"
+	"encoding/json"
 	"iter"
 	"sync"
 	"time"
@@ -14,6 +15,22 @@ import (
 func Ping(ctx context.Context, t *transport.Transport, node id.Node) error {
 	_, err := t.Call(ctx, node, MethodPing, nil)
 	return err
+}
+
+// CallJSON calls a method whose request and answer are JSON. After an error, the answer is zero.
+func CallJSON[Answer, Request any](ctx context.Context, t Caller, to id.Node, method uint16, request Request) (Answer, error) {
+	var answer, none Answer
+	data, err := json.Marshal(request)
+	if err != nil {
+		return none, err
+	}
+	if data, err = t.Call(ctx, to, method, data); err != nil {
+		return none, err
+	}
+	if err := json.Unmarshal(data, &answer); err != nil {
+		return none, err
+	}
+	return answer, nil
 }
 
 // Bounds limit a fan-out. Zero means no limit.

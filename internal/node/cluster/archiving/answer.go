@@ -218,7 +218,11 @@ func (s *Service) Tail(ctx context.Context, node id.Node, req TailRequest) (raft
 	if node == s.Peers.Self {
 		return s.Host.ReadLog(ctx, req.Group, req.After, req.Until, min(max(req.MaxBytes, 0), maxTailBytes))
 	}
-	data, err := call(ctx, s, node, rpc.MethodArchiveTail, req)
+	request, err := json.Marshal(req)
+	if err != nil {
+		return raftgroup.LogRun{}, err
+	}
+	data, err := s.Transport.Call(ctx, node, rpc.MethodArchiveTail, request)
 	if err != nil {
 		return raftgroup.LogRun{}, err
 	}
@@ -235,12 +239,4 @@ func (s *Service) Tail(ctx context.Context, node id.Node, req TailRequest) (raft
 	}
 	a.Entries = data[end:]
 	return a.LogRun, nil
-}
-
-func call[R poll | TailRequest](ctx context.Context, s *Service, node id.Node, method uint16, req R) ([]byte, error) {
-	data, err := json.Marshal(req)
-	if err != nil {
-		return nil, err
-	}
-	return s.Transport.Call(ctx, node, method, data)
 }

@@ -2,7 +2,6 @@ package archiving
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -236,12 +235,11 @@ func (c *Candidate) ask(ctx context.Context, node id.Node, p poll) *answer {
 	if node == c.s.Peers.Self {
 		return new(c.s.answer(node, p))
 	}
-	a := new(answer)
-	data, err := call(ctx, c.s, node, rpc.MethodArchivePoll, p)
-	if err != nil || json.Unmarshal(data, a) != nil {
+	a, err := rpc.CallJSON[answer](ctx, c.s.Transport, node, rpc.MethodArchivePoll, p)
+	if err != nil {
 		return nil
 	}
-	return a
+	return &a
 }
 
 // Poll claims the work, and surveys the replicas of all nodes. wrote says whether the candidate has written a round

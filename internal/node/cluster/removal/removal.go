@@ -145,25 +145,11 @@ func (s *Service) askRemoval(ctx context.Context, req removalRequest) []removalA
 		return []removalAnswer{own}
 	}
 	answers := rpc.AskAll(ctx, removalTimeout, s.Peers.Live(), func(ctx context.Context, peer gossip.Node) removalAnswer {
-		a, err := s.callRemoval(ctx, peer.ID, req)
+		a, err := rpc.CallJSON[removalAnswer](ctx, s.Transport.Secured(), peer.ID, rpc.MethodRemoval, req)
 		a.from, a.err = peer.ID, err
 		return a
 	})
 	return slices.Insert(answers, 0, own)
-}
-
-func (s *Service) callRemoval(ctx context.Context, peer id.Node, req removalRequest) (a removalAnswer, err error) {
-	data, err := json.Marshal(req)
-	if err != nil {
-		return a, err
-	}
-	if data, err = s.Transport.Secured().Call(ctx, peer, rpc.MethodRemoval, data); err != nil {
-		return a, err
-	}
-	if json.Unmarshal(data, &a) != nil {
-		return removalAnswer{}, errors.New("its release does not support remove-node")
-	}
-	return a, nil
 }
 
 // Serve answers a call of rpc.MethodRemoval.

@@ -2,7 +2,6 @@ package roster
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"time"
@@ -74,15 +73,9 @@ func (s *Service) findFree(ctx context.Context, nodes, peers []id.Node) []id.Nod
 	if len(own.Free) == 0 {
 		return nil
 	}
-	request, err := json.Marshal(usageRequest{Nodes: own.Free})
-	if err != nil {
-		return nil
-	}
-	ask := func(ctx context.Context, peer id.Node) (u usage) {
-		data, err := s.Transport.Call(ctx, peer, rpc.MethodRoster, request)
-		if err == nil {
-			err = json.Unmarshal(data, &u)
-		}
+	request := usageRequest{Nodes: slices.Clone(own.Free)} // the loop below shortens own.Free while calls are in flight
+	ask := func(ctx context.Context, peer id.Node) usage {
+		u, err := rpc.CallJSON[usage](ctx, s.Transport, peer, rpc.MethodRoster, request)
 		u.err = err
 		return u
 	}

@@ -173,15 +173,9 @@ func (s *Service) answer(from id.Node, m message) message {
 func (s *Service) exchange(ctx context.Context, peer id.Node, survey bool) message {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	a := message{from: peer}
-	data, err := json.Marshal(message{statement: s.learn(statement{}), Survey: survey})
+	a, err := rpc.CallJSON[message](ctx, s.Transport, peer, rpc.MethodSites, message{statement: s.learn(statement{}), Survey: survey})
+	a.from, a.err = peer, err
 	if err == nil {
-		data, err = s.Transport.Call(ctx, peer, rpc.MethodSites, data)
-	}
-	if err == nil {
-		err = json.Unmarshal(data, &a)
-	}
-	if a.err = err; err == nil {
 		s.learn(a.statement)
 	}
 	return a
