@@ -14,7 +14,7 @@ import (
 // prepareUpgrade reads or creates the node's record of the upgrade.
 func (n *Node) prepareUpgrade() (err error) {
 	u := &n.upgrade
-	u.Level, u.Dir, u.Peers, u.Nodes = min(raftgroup.FeatureLevel-n.env.LevelsBehind, upgrade.LastGated), n.stores.Dir, &n.peers, n.peers.Counted
+	u.Level, u.Dir, u.Peers = min(raftgroup.FeatureLevel-n.env.LevelsBehind, upgrade.LastGated), n.stores.Dir, &n.peers
 	u.Wall, u.Log = n.env.Wall, n.log
 	if u.Wall == nil {
 		u.Wall = time.Now

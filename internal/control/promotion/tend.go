@@ -77,7 +77,7 @@ func (s *Service) Watch(ctx context.Context) {
 
 // votingPeers returns the other voting nodes that should exist.
 func (s *Service) votingPeers() (nodes []id.Node) {
-	for _, o := range s.Nodes() {
+	for _, o := range s.Peers.Expected() {
 		isExpected := o.Alive || !o.Left
 		if o.ID != s.Peers.Self && !o.NonVoting && isExpected {
 			nodes = append(nodes, o.ID)

@@ -36,7 +36,6 @@ type Surveyor struct {
 	Names     *names.Registry
 	Vitals    func() clusterstatus.Vitals
 	NameOf    func(ulid string) string
-	Nodes     func() []gossip.Node // including the lost ones that gossip has forgotten
 	Pair      func() sites.Pair
 	Upgrade   func() upgrade.State
 }
@@ -56,7 +55,7 @@ func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
 	}
 	self := v.Dir.Identity()
 	s := clusterstatus.Survey{ClusterID: self.ClusterID, Self: self.NodeID, At: time.Now(), Catalog: catalog.ID}
-	s.Peers = rpc.AskAll(life, surveyTimeout, v.Nodes(), func(ctx context.Context, o gossip.Node) clusterstatus.Peer {
+	s.Peers = rpc.AskAll(life, surveyTimeout, v.Peers.Listed(), func(ctx context.Context, o gossip.Node) clusterstatus.Peer {
 		report, err := v.fetchReport(ctx, o)
 		rtt, _ := v.Transport.RTT(o.ID)
 		return clusterstatus.Peer{Report: report, Err: err, Node: clusterstatus.Node{

@@ -311,7 +311,7 @@ func (c *Candidate) Poll(ctx context.Context, wrote bool, progress Progress, nee
 		v.Clocks = []time.Time{own}
 	}
 	slices.SortFunc(v.Clocks, time.Time.Compare)
-	expected := c.s.Nodes()
+	expected := c.s.Peers.Expected()
 	v.countSilent(expected, timed)
 	v.Witnessed = areMostVoters(witnesses, expected)
 	v.Repeated = v.Repeated && slices.Equal(v.Nodes, c.survey.Nodes)

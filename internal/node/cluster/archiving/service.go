@@ -44,8 +44,7 @@ type Config struct {
 	Host      *raftgroup.Host
 	Transport *transport.Transport
 	Peers     *peers.View
-	Nodes     func() []gossip.Node // including those that are down
-	Wall      func() time.Time     // nil: time.Now
+	Wall      func() time.Time
 	Log       *slog.Logger
 }
 
@@ -88,9 +87,6 @@ type archive struct {
 
 // New returns the service, which remembers an archive from the data directory.
 func New(cfg Config) *Service {
-	if cfg.Wall == nil {
-		cfg.Wall = time.Now
-	}
 	s := &Service{Config: cfg, archives: map[string]*archive{}, candidates: map[*Candidate]bool{}, notices: map[Cause]notice{}}
 	s.directories = cfg.Dir.Identity().ArchiveDirs
 	s.LearnAncestors(cfg.Dir.Identity().Ancestors)
@@ -163,7 +159,7 @@ func (s *Service) lastPolledLocked() (last *archive) {
 
 // Tick lets pins lapse, and keeps the data directory's record current. The node calls it every second.
 func (s *Service) Tick() {
-	nodes := s.Nodes()
+	nodes := s.Peers.Expected()
 	s.mu.Lock()
 	last := s.lastPolledLocked()
 	for _, a := range s.archives {
@@ -242,7 +238,7 @@ func (s *Service) Serve(ctx context.Context, from id.Node, method uint16, reques
 
 // End implements archive.End.
 func (s *Service) End(ctx context.Context) error {
-	return errors.Join(rpc.AskAll(ctx, endTimeout, s.Nodes(), func(ctx context.Context, n gossip.Node) error {
+	return errors.Join(rpc.AskAll(ctx, endTimeout, s.Peers.Expected(), func(ctx context.Context, n gossip.Node) error {
 		if n.Left && !n.Alive {
 			return nil
 		}

@@ -46,7 +46,7 @@ func (s *Service) RecordPairing(ctx context.Context) {
 //
 // It asks the leader of every group, which wakes quiesced ones. Gossip would show a replica that is still being filled.
 func (s *Service) AwaitCopies(ctx context.Context, running RunningCopies) (waited bool, _ error) {
-	if !HasTwo(s.Nodes()) {
+	if !HasTwo(s.Peers.Counted()) {
 		return false, nil
 	}
 	if _, err := s.Primary(ctx); err != nil {

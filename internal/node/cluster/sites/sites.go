@@ -44,8 +44,6 @@ type Service struct {
 	Catalog   *catalog.Service
 	Transport *transport.Transport
 	Peers     *peers.View
-	// Nodes returns the known nodes, including those that are down and have been neither removed nor written off.
-	Nodes func() []gossip.Node
 	// Paired is where the service keeps its Pair. The engine starts earlier, and reads it there.
 	Paired *atomic.Pointer[Pair]
 
@@ -95,7 +93,7 @@ func (s *Service) readCatalog() (current bool) {
 	}
 	st := g.Status()
 	s.learn(statement{Primary: st.Options.PreferredDataCenter, Catalog: st.Group.Incarnation, Index: st.Applied})
-	_, whole, _ := Topology{Nodes: s.Nodes()}.split()
+	_, whole, _ := Topology{Nodes: s.Peers.Counted()}.split()
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,7 +129,7 @@ func (s *Service) learn(next statement) statement {
 func (s *Service) Risk() Risk { return s.topology().Assess(s.Host.Statuses()) }
 
 func (s *Service) topology() Topology {
-	return Topology{Now: time.Now(), Nodes: s.Nodes(), Voters: s.Peers.LiveVoters(), Preference: s.Peers.Preference()}
+	return Topology{Now: time.Now(), Nodes: s.Peers.Counted(), Voters: s.Peers.LiveVoters(), Preference: s.Peers.Preference()}
 }
 
 // Serve answers a call of rpc.MethodSites.

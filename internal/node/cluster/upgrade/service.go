@@ -22,8 +22,6 @@ type Service struct {
 	Dir   *datadir.Dir
 	Peers *peers.View
 	Host  *raftgroup.Host // set after Prepare
-	// Nodes returns the known nodes, including those that are down and have been neither removed nor written off.
-	Nodes func() []gossip.Node
 	Wall  func() time.Time
 	Log   *slog.Logger
 
@@ -111,7 +109,7 @@ func (s *Service) survey() census {
 			delete(voters, voter)
 		}
 	}
-	c := takeCensus(s.Level, slices.DeleteFunc(s.Nodes(), s.isExcused), voters)
+	c := takeCensus(s.Level, slices.DeleteFunc(s.Peers.Counted(), s.isExcused), voters)
 	own, here := s.Host.Group(catalog.ID)
 	c.alone = len(c.peers) == 0 && (!here || len(own.Status().Voters) == 0)
 	return c
