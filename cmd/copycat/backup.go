@@ -91,8 +91,8 @@ func (b backupTarget) save(ctx context.Context, t *task, open func(context.Conte
 		}
 		bar := newProgressBar(t.flags.Output())
 		defer bar.erase()
-		saved := &teeReader{from: stream, to: w}
-		info, err = copycat.VerifyBackup(ctx, saved, copycat.RestoreOptions{Progress: bar.show, Names: b.names, AllowIncomplete: b.allowIncomplete})
+		saved := &checkedOutput{Writer: w} // so that a write error is not reported as a fault of the stream
+		info, err = copycat.VerifyBackup(ctx, io.TeeReader(stream, saved), copycat.RestoreOptions{Progress: bar.show, Names: b.names, AllowIncomplete: b.allowIncomplete})
 		if saved.err != nil {
 			err = saved.err
 		}
@@ -115,24 +115,6 @@ func (b backupTarget) save(ctx context.Context, t *task, open func(context.Conte
 		t.out = t.flags.Output()
 	}
 	return info, err
-}
-
-// teeReader is io.TeeReader that keeps a write error apart, so that it is not reported as a fault of the stream.
-type teeReader struct {
-	from io.Reader
-	to   io.Writer
-	err  error
-}
-
-func (t *teeReader) Read(p []byte) (int, error) {
-	n, err := t.from.Read(p)
-	if n > 0 && t.err == nil {
-		_, t.err = t.to.Write(p[:n])
-	}
-	if t.err != nil {
-		return 0, t.err
-	}
-	return n, err
 }
 
 func summarizeBackup(out io.Writer, verb string, info copycat.BackupInfo) error {

@@ -70,7 +70,7 @@ func printListing(out *display.Printer, all []listed, needed *clusterstatus.Keys
 			if l.Bytes > 0 {
 				size = humanize.IBytes(uint64(l.Bytes))
 			}
-			row(l.ID, statustext.KeysCell(l.Keys, l.Unknown), name, cmp.Or(l.Kind, "-"), size, l.leaderLabel, l.Health, display.Level(l.Level))
+			row(l.ID, statustext.KeysCell(l.Keys, l.Unknown), name, cmp.Or(l.Kind, "-"), size, l.leaderLabel, l.Health, display.Number(l.Level))
 		}
 	}
 	statustext.PrintKeys(out, *needed)

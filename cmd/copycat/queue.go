@@ -26,21 +26,17 @@ func showQueue(ctx context.Context, t *task) error {
 	if _, err := t.parse(ctx, "QUEUE", "Shows how many items a queue holds. It takes none."); err != nil {
 		return err
 	}
-	s, err := t.open(ctx, kindQueue)
-	if err != nil {
-		return err
-	}
 	if *dead {
-		return s.ask(ctx, inquiry.Request{Op: inquiry.DeadLetters}, func(row inquiry.Row) error {
+		return t.ask(ctx, inquiry.Request{Op: inquiry.DeadLetters}, func(row inquiry.Row) error {
 			d := deadLetter{row.Number, row.Attempts, row.Time.UTC(), stored(row.Value)}
 			return emit(t, d, fmt.Sprintf("%d\t%s\t%d\t%s", d.ID, d.Time.Format(time.RFC3339), d.Attempts, d.Value))
-		})
+		}, kindQueue)
 	}
-	return s.ask(ctx, inquiry.Request{Op: inquiry.Depth}, func(row inquiry.Row) error {
+	return t.ask(ctx, inquiry.Request{Op: inquiry.Depth}, func(row inquiry.Row) error {
 		d := row.Queue
 		return emit(t, d, fmt.Sprintf("ready      %d\ndelayed    %d\nin flight  %d\ndead       %d\nsize       %s\nlimits     %d items, %s",
 			d.Ready, d.Delayed, d.InFlight, d.Dead, humanize.IBytes(uint64(d.Bytes)), d.Capacity, humanize.IBytes(uint64(d.MaxBytes))))
-	})
+	}, kindQueue)
 }
 
 // queueItem is the result of a change of one item.

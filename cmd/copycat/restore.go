@@ -138,8 +138,8 @@ func upload(ctx context.Context, to nodestatus.Stream[nodestatus.RestoreRequest]
 		}
 		answer <- errors.Join(err, r.Close())
 	}()
-	sent := &teeReader{from: backup, to: w}
-	info, err := copycat.VerifyBackup(ctx, sent, opt)
+	sent := &checkedOutput{Writer: w}
+	info, err := copycat.VerifyBackup(ctx, io.TeeReader(backup, sent), opt)
 	_ = w.CloseWithError(err) // always nil
 	if refused := <-answer; refused != nil && (err == nil || sent.err != nil) {
 		err = refused

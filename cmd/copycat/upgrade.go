@@ -54,6 +54,6 @@ func upgrade(ctx context.Context, t *task) error {
 func printVersions(out *display.Printer, nodes []clusterstatus.Node) {
 	out.Row("DATA CENTER", "NODE", "NAME", "LEVEL", "VERSION", "STATE")
 	for _, n := range nodes {
-		out.Row(display.Known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), display.Level(n.Level), cmp.Or(n.Version, "-"), n.State)
+		out.Row(display.Known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), display.Number(n.Level), cmp.Or(n.Version, "-"), n.State)
 	}
 }

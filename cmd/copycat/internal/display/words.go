@@ -36,12 +36,12 @@ func Named(name string) string {
 	return " (" + strconv.Quote(name) + ")"
 }
 
-// Level returns "-" for an unknown feature level.
-func Level(level *uint32) string {
-	if level == nil {
+// Number returns "-" for an unknown feature level or lag.
+func Number[N uint32 | uint64](n *N) string {
+	if n == nil {
 		return "-"
 	}
-	return strconv.FormatUint(uint64(*level), 10)
+	return strconv.FormatUint(uint64(*n), 10)
 }
 
 // Known returns "?" for an unknown data center or address.

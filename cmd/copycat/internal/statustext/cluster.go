@@ -48,7 +48,7 @@ func printNodeStates(out *display.Printer, c clusterstatus.Cluster, names cluste
 	for _, n := range c.Nodes {
 		state := nodeState(n)
 		if upgradeMatters(c.Upgrade) {
-			state += ", feature level " + display.Level(n.Level)
+			state += ", feature level " + display.Number(n.Level)
 		}
 		out.Row(nodeCell(n.ID, n.Name, names), display.Known(n.DataCenter), display.Known(n.Address), n.Replicas, n.Leaders, state)
 	}
@@ -58,7 +58,7 @@ func printNodeStates(out *display.Printer, c clusterstatus.Cluster, names cluste
 func PrintClusterNodes(out *display.Printer, nodes []clusterstatus.Node) {
 	out.Row("DATA CENTER", "NODE", "NAME", "ADDRESS", "REPLICAS", "LEADERS", "LEVEL", "VERSION", "STATE")
 	for _, n := range nodes {
-		out.Row(display.Known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), display.Known(n.Address), n.Replicas, n.Leaders, display.Level(n.Level), cmp.Or(n.Version, "-"), nodeState(n))
+		out.Row(display.Known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), display.Known(n.Address), n.Replicas, n.Leaders, display.Number(n.Level), cmp.Or(n.Version, "-"), nodeState(n))
 	}
 }
 
@@ -112,7 +112,7 @@ func printClusterStructures(out *display.Printer, c clusterstatus.Cluster, names
 		if s.Parent != "" {
 			name = "  " + name
 		}
-		out.Row(name, cmp.Or(s.Kind, "-"), s.Whole().State, names.Of(s.Leader), fmt.Sprintf("%d/%d", up, voters), lagText(s.Lag), cmp.Or(strings.Join(s.DependsOn, ", "), "-"))
+		out.Row(name, cmp.Or(s.Kind, "-"), s.Whole().State, names.Of(s.Leader), fmt.Sprintf("%d/%d", up, voters), display.Number(s.Lag), cmp.Or(strings.Join(s.DependsOn, ", "), "-"))
 	}
 	if next := c.Offset + len(c.Structures); next < c.Matched {
 		out.Row(fmt.Sprintf("and %d more; append ?offset=%d or ?q=NAME to the URL", c.Matched-next, next))
@@ -127,12 +127,4 @@ func printEvents(out *display.Printer, events []clusterstatus.Event, names clust
 	for _, e := range events[:min(len(events), maxShownEvents)] {
 		out.Row(display.Timestamp(e.At), e.Kind, cmp.Or(names[e.Node], e.NodeName, names.Of(e.Node)), cmp.Or(subjectName(e.Structure, e.StructureName), "-")+andMore(e.Count-1))
 	}
-}
-
-// lagText returns "-" for an unknown lag.
-func lagText(lag *uint64) string {
-	if lag == nil {
-		return "-"
-	}
-	return strconv.FormatUint(*lag, 10)
 }

@@ -127,7 +127,7 @@ func printPeers(out *display.Printer, s nodestatus.Status, upgrading bool) {
 			state = "up"
 		}
 		if upgrading {
-			state += ", feature level " + display.Level(n.Level)
+			state += ", feature level " + display.Number(n.Level)
 		}
 		out.Row(nodeCell(n.NodeID, n.Name, unique), display.Known(n.DataCenter), display.Known(n.Address), state)
 	}

@@ -48,7 +48,7 @@ func printStatus(out *display.Printer, s nodestatus.Status) {
 		return cmp.Or(cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.NodeID, b.NodeID))
 	})
 	for _, n := range nodes {
-		out.Row(n.DataCenter, n.NodeID, n.Rack, yes(n.Alive), display.Level(n.Level), n.Address+quotedName(n)+remark(n))
+		out.Row(n.DataCenter, n.NodeID, n.Rack, yes(n.Alive), display.Number(n.Level), n.Address+quotedName(n)+remark(n))
 	}
 	printPlaces(out, s)
 	if len(s.SetAside)+len(s.Superseded) > 0 {
@@ -274,7 +274,7 @@ func printStructure(out *display.Printer, g nodestatus.Structure, alive int) {
 		if m.Leader {
 			kind += ", leads"
 		}
-		cells := []any{"  " + display.Known(m.DataCenter), fmt.Sprint("replica ", m.Replica), m.NodeID + display.Named(m.NodeName), kind, "lag " + lagText(m.Lag)}
+		cells := []any{"  " + display.Known(m.DataCenter), fmt.Sprint("replica ", m.Replica), m.NodeID + display.Named(m.NodeName), kind, "lag " + display.Number(m.Lag)}
 		if h := health(g, m); h != "" {
 			cells = append(cells, h)
 		}
