@@ -104,10 +104,7 @@ func (m *maintenance) drain(ctx context.Context, req nodestatus.DrainRequest) ([
 	if err != nil {
 		return nil, err
 	}
-	order := drainOrder{Drained: !req.Undo}
-	for _, o := range nodes {
-		order.Together = append(order.Together, o.ID)
-	}
+	order := drainOrder{Drained: !req.Undo, Together: peers.IDs(nodes)}
 	return rpc.AskAll(ctx, stepTimeout, nodes, func(ctx context.Context, o gossip.Node) nodestatus.Drained {
 		a, err := m.drainOn(ctx, o.ID, order)
 		if a.NodeID, a.Name, a.Error = o.ID.String(), o.Name, nodestatus.Text(err); err == nil {

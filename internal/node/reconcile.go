@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 )
 
 const (
@@ -23,11 +23,7 @@ func (n *Node) dropDeleted() {
 	contacting, cancel := context.WithTimeout(n.ctx, contactLimit)
 	defer cancel()
 	n.peers.Gossip().AwaitContact(contacting)
-	var peers []id.Node
-	for _, peer := range n.peers.Contacts() {
-		peers = append(peers, peer.ID)
-	}
 	ctx, cancel := context.WithTimeout(n.ctx, reconcileLimit)
 	defer cancel()
-	n.catalog.Reconcile(ctx, peers)
+	n.catalog.Reconcile(ctx, peers.IDs(n.peers.Contacts()))
 }

@@ -123,15 +123,9 @@ func (v *Reviewer) list(p Purger) (all []*review) {
 func (v *Reviewer) publish(all []*review) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	clear(v.subsumed)
+	v.subsumed = make(map[id.Group]bool)
 	for _, r := range all {
-		if r.verdict != subsumed {
-			continue
-		}
-		if v.subsumed == nil {
-			v.subsumed = make(map[id.Group]bool)
-		}
-		v.subsumed[r.group] = true
+		v.subsumed[r.group] = r.verdict == subsumed
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
+	"github.com/copycat-replication/copycat/internal/sys/pace"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
@@ -66,19 +68,14 @@ func (m *Monitor) Silent(peer id.Node) bool { return m.prober.result(peer).silen
 func (m *Monitor) LogChanges() { m.log.report(m.Conditions()) }
 
 // Probe runs one round of connection checks, which can take seconds.
-func (m *Monitor) Probe(ctx context.Context, peers []gossip.Node) { m.prober.probe(ctx, idsOf(peers)) }
-
-// Rehearse is like Probe, for the secured connections that connect makes. Calls must not overlap.
-func (m *Monitor) Rehearse(ctx context.Context, peers []gossip.Node, connect func(context.Context, id.Node) error) {
-	m.rehearsals.connect = connect
-	m.rehearsals.probe(ctx, idsOf(peers))
+func (m *Monitor) Probe(ctx context.Context, live []gossip.Node) {
+	m.prober.probe(ctx, peers.IDs(live))
 }
 
-func idsOf(peers []gossip.Node) (live []id.Node) {
-	for _, peer := range peers {
-		live = append(live, peer.ID)
-	}
-	return live
+// Rehearse is like Probe, for the secured connections that connect makes. Calls must not overlap.
+func (m *Monitor) Rehearse(ctx context.Context, live []gossip.Node, connect func(context.Context, id.Node) error) {
+	m.rehearsals.connect = connect
+	m.rehearsals.probe(ctx, peers.IDs(live))
 }
 
 // Await waits for healthy replicas and the end of all critical conditions. Those count from their first
@@ -101,14 +98,9 @@ const conditionPoll = 100 * time.Millisecond
 
 // awaitNoCritical returns nothing once no critical condition is left, or those left when ctx ends.
 func (m *Monitor) awaitNoCritical(ctx context.Context) []Condition {
-	tick := time.NewTicker(conditionPoll)
-	defer tick.Stop()
 	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-		}
-		if left := Critical(m.Observe()); len(left) == 0 || ctx.Err() != nil {
+		ended := pace.Sleep(ctx, conditionPoll) != nil
+		if left := Critical(m.Observe()); len(left) == 0 || ended {
 			return left
 		}
 	}

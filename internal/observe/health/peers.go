@@ -74,12 +74,16 @@ func (f *Facts) voterConditions() []Condition {
 	}
 	found := downVoters(slices.Values(f.Groups), alive)
 	for i, c := range found {
-		if address := f.silentAddress(c.Peer, alive); address != "" {
-			found[i].Cause = fmt.Errorf("%w; it does not answer at its advertised address %s", c.Cause, address)
+		var silent gossip.Node // zero if the voter is alive or unknown
+		if at := slices.IndexFunc(f.Expected, func(o gossip.Node) bool { return !alive[o.ID] && o.ID.String() == c.Peer }); at >= 0 {
+			silent = f.Expected[at]
+		}
+		if silent.Transport != "" { // the node may run all the same, in a network to which that address does not lead from here
+			found[i].Cause = fmt.Errorf("%w; it does not answer at its advertised address %s", c.Cause, silent.Transport)
 		}
 		if slices.ContainsFunc(f.Succeeded, func(node id.Node) bool { return node.String() == c.Peer }) {
 			found[i].Remedy = "a node with another data directory runs at that node's address; " + formerDirectoryRemedy(c.Peer)
-		} else if f.hasNamesake(c.Peer, alive) {
+		} else if f.hasNamesake(silent, alive) {
 			found[i].Remedy = "a node with that name and another data directory runs at another address; " + formerDirectoryRemedy(c.Peer)
 		} else if f.isRolledBack(c.Peer) {
 			found[i].Remedy = upgradeAgainRemedy
@@ -88,13 +92,11 @@ func (f *Facts) voterConditions() []Condition {
 	return found
 }
 
-// hasNamesake reports whether a node is down, and one that can take its votes runs under its name.
-func (f *Facts) hasNamesake(node string, alive map[id.Node]bool) bool {
-	i := slices.IndexFunc(f.Expected, func(o gossip.Node) bool { return !alive[o.ID] && o.ID.String() == node })
-	if i < 0 || f.Expected[i].Name == "" {
+// hasNamesake reports whether a node that can take the votes of former, which is down, runs under its name.
+func (f *Facts) hasNamesake(former gossip.Node, alive map[id.Node]bool) bool {
+	if former.Name == "" {
 		return false
 	}
-	former := f.Expected[i]
 	return slices.ContainsFunc(f.Expected, func(next gossip.Node) bool {
 		sameName := next.Name == former.Name && placement.SameDataCenter(next.DataCenter, former.DataCenter)
 		votesBeside := func(g *api.GroupStatus) bool {
@@ -104,16 +106,6 @@ func (f *Facts) hasNamesake(node string, alive map[id.Node]bool) bool {
 		isAvailable := alive[next.ID] && peers.MayVote(next)
 		return sameName && isAvailable && !slices.ContainsFunc(f.Groups, votesBeside)
 	})
-}
-
-// silentAddress returns the address of a node that is not alive, or "". The node may run all the same, in a network
-// to which that address does not lead from here.
-func (f *Facts) silentAddress(node string, alive map[id.Node]bool) string {
-	i := slices.IndexFunc(f.Expected, func(o gossip.Node) bool { return !alive[o.ID] && o.ID.String() == node })
-	if i < 0 {
-		return ""
-	}
-	return f.Expected[i].Transport
 }
 
 func formerDirectoryRemedy(node string) string {

@@ -56,15 +56,11 @@ func (s *Service) Noticed(cause Cause, d time.Duration) bool {
 
 // currentNoticesLocked returns the notices that have not lapsed, with their ages.
 func (s *Service) currentNoticesLocked() map[Cause]notice {
-	var current map[Cause]notice
+	current := make(map[Cause]notice)
 	for cause, n := range s.notices {
-		if n.Age = time.Since(n.at); n.Age >= noticeLifetime {
-			continue
+		if n.Age = time.Since(n.at); n.Age < noticeLifetime {
+			current[cause] = n
 		}
-		if current == nil {
-			current = map[Cause]notice{}
-		}
-		current[cause] = n
 	}
 	return current
 }
