@@ -20,7 +20,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
-	"github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
@@ -69,7 +68,7 @@ type Owner interface {
 	SetPrimary(ctx context.Context, name string) error
 	Promote(context.Context, nodestatus.PromoteRequest) (nodestatus.Promotion, error)
 	Resume(context.Context) (nodes int, _ error)
-	Upgrade() upgrade.State
+	Upgrade() clusterstatus.UpgradeFacts
 	FinalizeUpgrade(context.Context) error
 	HoldUpgrade(ctx context.Context, hold bool) error
 	Stage() string

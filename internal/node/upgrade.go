@@ -7,6 +7,7 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
+	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -24,7 +25,7 @@ func (n *Node) prepareUpgrade() (err error) {
 }
 
 // Upgrade returns the state of the cluster's upgrade, as this node sees it.
-func (n *Node) Upgrade() upgrade.State { return n.upgrade.State() }
+func (n *Node) Upgrade() clusterstatus.UpgradeFacts { return n.upgrade.State() }
 
 // FinalizeUpgrade implements copycat.FinalizeUpgrade.
 func (n *Node) FinalizeUpgrade(ctx context.Context) error {

@@ -6,15 +6,20 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/copycat-replication/copycat/id"
 )
 
-// UpgradeFacts is the collecting node's upgrade.State, with nodes by their IDs.
+// UpgradeFacts is the upgrade as one node sees it.
 type UpgradeFacts struct {
-	Level, Final                         uint32
-	Cause                                string
-	Held                                 bool
-	Due                                  time.Time
-	Older, Unknown, Doubters, Dissenters []string
+	Level, Final uint32
+	Cause        string
+	Held         bool
+	// Older, Unknown and Doubters keep the week from running. A doubter knows of an older or unknown node.
+	Older, Unknown, Doubters []id.Node
+	// Due is the end of the week, or zero if it does not run. After it, the upgrade waits for Dissenters.
+	Due        time.Time
+	Dissenters []id.Node
 }
 
 // Upgrade says to which release the cluster can go back, and what has ended or will end that.
@@ -79,7 +84,8 @@ func describeUpgrade(f *UpgradeFacts, c *Cluster) *Upgrade {
 }
 
 // next says what will make the upgrade final, and which nodes that waits for.
-func (f *UpgradeFacts) next(names NodeNames) (nodes []string, text string) {
+func (f *UpgradeFacts) next(names NodeNames) (waitsFor []string, text string) {
+	var nodes []id.Node
 	switch {
 	case f.Final >= f.Level && f.Held:
 		return nil, "No upgrade is open. The hold will keep the next one open."
@@ -98,12 +104,13 @@ func (f *UpgradeFacts) next(names NodeNames) (nodes []string, text string) {
 	default:
 		return nil, "The upgrade becomes final at " + f.Due.UTC().Format("2006-01-02 15:04Z") + ", or by copycat upgrade -finalize. To keep it open, use -hold."
 	}
-	labels := make([]string, len(nodes))
-	for i, node := range nodes {
-		labels[i] = names.Of(node)
+	var labels []string
+	for _, node := range nodes {
+		waitsFor = append(waitsFor, node.String())
+		labels = append(labels, names.Of(node.String()))
 	}
 	if f.Held {
 		text += " It is also held."
 	}
-	return nodes, fmt.Sprintf(text, someOf(labels))
+	return waitsFor, fmt.Sprintf(text, someOf(labels))
 }

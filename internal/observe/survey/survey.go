@@ -14,7 +14,6 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/names"
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
-	"github.com/copycat-replication/copycat/internal/node/cluster/upgrade"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
 	"github.com/copycat-replication/copycat/internal/node/rpc"
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
@@ -37,7 +36,7 @@ type Surveyor struct {
 	Vitals    func() clusterstatus.Vitals
 	NameOf    func(ulid string) string
 	Pair      func() sites.Pair
-	Upgrade   func() upgrade.State
+	Upgrade   func() clusterstatus.UpgradeFacts
 }
 
 const (
@@ -70,7 +69,7 @@ func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
 	if p := v.Pair(); p.Standby != "" {
 		s.Standby = &clusterstatus.Standby{Primary: p.Primary, DataCenter: p.Standby, Obstacle: p.Obstacle}
 	}
-	s.Upgrade = describeUpgrade(v.Upgrade())
+	s.Upgrade = new(v.Upgrade())
 	s.Gossiped = v.unreported(s.Peers)
 	return s, nil
 }
@@ -134,4 +133,12 @@ func gossipedReplica(holders []gossip.Holding) clusterstatus.Replica {
 		}
 	}
 	return r
+}
+
+// levelOf returns a node's last known feature level, or nil.
+func levelOf(o gossip.Node) *uint32 {
+	if o.Version == 0 {
+		return nil
+	}
+	return new(o.Version - 1)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/node/cluster/peers"
 	"github.com/copycat-replication/copycat/internal/node/cluster/removal"
 	"github.com/copycat-replication/copycat/internal/node/disk/datadir"
+	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/sys/iolock"
 	"github.com/copycat-replication/copycat/raftgroup"
 )
@@ -131,22 +132,10 @@ func (s *Service) logChange(before, r datadir.Upgrade) {
 	}
 }
 
-// State is the upgrade as one node sees it.
-type State struct {
-	Level, Final uint32
-	Cause        Cause
-	Held         bool
-	// Older, Unknown and Doubters keep the week from running. A doubter knows of an older or unknown node.
-	Older, Unknown, Doubters []id.Node
-	// Due is the end of the week, or zero if it does not run. After it, the upgrade waits for Dissenters.
-	Due        time.Time
-	Dissenters []id.Node
-}
-
 // State does not block. Its lists are those of the last Step.
-func (s *Service) State() State {
+func (s *Service) State() clusterstatus.UpgradeFacts {
 	r, c := merge(s.Dir.Identity().Upgrade, s.Peers.Gossip().Nodes()), s.census.Load()
-	st := State{Level: s.Level, Final: r.Final, Cause: Cause(r.Cause), Held: isHeld(r)}
+	st := clusterstatus.UpgradeFacts{Level: s.Level, Final: r.Final, Cause: Cause(r.Cause).String(), Held: isHeld(r)}
 	if r.Final >= s.Level {
 		return st
 	}
