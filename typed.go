@@ -21,7 +21,7 @@ var ErrCopyIncomplete = fault.ErrCopyIncomplete
 // TypedMachine describes a state machine with state S, changes C and results R. Only Apply is required.
 // Changes wait while a snapshot copies the whole state, so implement StateMachine for a large one. They also wait while
 // it is encoded, unless the codec is JSONCodec and the state is plain data: maps, slices and pointers in exported fields,
-// times, and values without references. Interfaces, locks and recursive types are not plain data.
+// times, and values without references. Interfaces, locks, recursive types and your own types with JSON or text methods are not plain data.
 //
 // It has no timers and receives no session events: Apply runs only when a change commits. To act at a deadline,
 // or when a session ends, implement StateMachine with [TimerHandler] or [SessionObserver].

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Capture copies a state quickly, and returns a function that does Encode's work on the copy while the state changes.
@@ -30,11 +31,14 @@ type detacher func(v reflect.Value, original *memory)
 
 // detacherOf returns nil if assignment copies a type. It returns false for a type with a lock, an interface or a
 // reference that JSON does not follow itself, and for a type that contains itself, whose values may have cycles.
+// It also does so for a type with JSON methods, which may share variables with Apply and so must not run beside it.
 func detacherOf(t reflect.Type, outer []reflect.Type) (d detacher, ok bool) {
 	switch {
-	case isTime(t) || t.PkgPath() == "unique": // their pointers lead to immutable data
+	case t == reflect.TypeFor[time.Time]() || t.PkgPath() == "net/netip": // their pointers lead to immutable data, and their methods are safe
 		return nil, true
 	case slices.Contains(outer, t) || t.PkgPath() == "sync" || t.PkgPath() == "sync/atomic":
+		return nil, false
+	case t.Kind() != reflect.Pointer && hasJSONMethods(t):
 		return nil, false
 	}
 	switch outer = append(outer, t); t.Kind() {
@@ -53,12 +57,11 @@ func detacherOf(t reflect.Type, outer []reflect.Type) (d detacher, ok bool) {
 		}
 	case reflect.Pointer:
 		d, ok = detacherOf(t.Elem(), outer)
-		mayCompareAddress := hasJSONMethods(t.Elem()) && !isTime(t.Elem())
-		return d.behindPointer, ok && !mayCompareAddress
+		d = d.behindPointer
 	default:
 		return nil, !refers(t)
 	}
-	return d, ok && (d == nil || !hasJSONMethods(t))
+	return d, ok
 }
 
 // hasJSONMethods reports whether encoding/json may run a type's own code.

@@ -40,6 +40,15 @@ func TestCapturedStateIgnoresLaterChanges(t *testing.T) {
 
 func isCaptured[S any](state S) bool { return new(StateCodec[S]).Capture(&state) != nil }
 
+// interned stands for a type whose methods read a table that Apply fills.
+type interned int
+
+func (n interned) MarshalText() ([]byte, error) { return fmt.Append(nil, int(n)), nil }
+
+type day time.Time
+
+func (d day) MarshalText() ([]byte, error) { return []byte(time.Time(d).Format(time.DateOnly)), nil }
+
 func TestCaptureLeavesWhatItCannotCopy(t *testing.T) {
 	type list struct{ Next *list }
 	type indexed struct {
@@ -57,6 +66,9 @@ func TestCaptureLeavesWhatItCannotCopy(t *testing.T) {
 		"a pointer as a key":       isCaptured(map[*int]int{}),
 		"a slice with methods":     isCaptured(bag{}),
 		"a pointer with methods":   isCaptured(&text{}),
+		"a value with methods":     isCaptured([]interned{}),
+		"a time with own methods":  isCaptured([]day{}),
+		"a key with methods":       isCaptured(map[interned]int{}),
 		"a pointer to a time zone": isCaptured(time.UTC),
 	} {
 		if captured {
