@@ -161,7 +161,7 @@ type Config struct {
 
 	// A snapshot of a structure is due after that many commits, or that many
 	// bytes of them, whichever comes first. SnapshotBytes also waits until the changes have half the
-	// size of the last snapshot, or 1 GiB. So does SnapshotEntries if that snapshot exceeds 64 MiB.
+	// size of the last snapshot, or 1 GiB. So does SnapshotEntries if that snapshot exceeds SnapshotBytes or 64 MiB.
 	// They are stored with a structure when it is created, and do not change then.
 	// Defaults 100,000 and 64 MiB. The defaults adapt to the state's size: a large state gets
 	// snapshots less often, and a small StateSizer more often.

@@ -318,9 +318,9 @@ const maxLogBehind = 1 << 30
 //
 // SnapshotBytes waits until the log has half of the last snapshot's size, or maxLogBehind: the next
 // one writes and sends all of the state again, and may hold up its maker for that long. Any count
-// of commits or entries waits likewise for a snapshot above the default SnapshotBytes. The default
+// of commits or entries waits likewise for a snapshot above SnapshotBytes or its default. The default
 // count also waits for a log of twice the snapshot's size, up to the default SnapshotBytes.
-// The counts ignore the group's own SnapshotBytes, or raising it would bring snapshots sooner.
+// The counts ignore a SnapshotBytes above the default, or raising it would bring snapshots sooner.
 func (s *State) SnapshotDue() bool {
 	return s.IsSnapshotDisputed() || s.IsRotationPending() || s.isLogLong(1)
 }
@@ -337,7 +337,7 @@ func (s *State) isLogLong(factor uint64) bool {
 	commits, logged := (s.Commits-s.Announced.Ref.Commits)/factor, s.logged()/factor
 	size := uint64(s.Announced.Ref.Size)
 	isShortForSize := logged < min(size/2, maxLogBehind)
-	if size > defaults.SnapshotBytes && isShortForSize {
+	if size > min(s.Options.SnapshotBytes, defaults.SnapshotBytes) && isShortForSize {
 		return false
 	}
 	manyBytes := bytes >= s.Options.SnapshotBytes && !isShortForSize

@@ -1,6 +1,7 @@
 package grouplog
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/copycat-replication/copycat/internal/grouppb"
@@ -204,7 +205,11 @@ func TestLargerSnapshotBytesNeverBringsASnapshotSooner(t *testing.T) {
 					s := newTestState()
 					s.Announced.Ref.Size, s.Index, s.Commits, s.bytes = int64(size), commits, commits, log
 					s.Options.SnapshotEntries = entries
-					checkLargerLimitsWaitLonger(t, s, sizes)
+					limits := sizes
+					if entries < defaults.SnapshotEntries { // see TestSmallSnapshotBytesMakesACountWait
+						limits = sizes[slices.Index(sizes, defaults.SnapshotBytes):]
+					}
+					checkLargerLimitsWaitLonger(t, s, limits)
 				}
 			}
 		}
@@ -225,6 +230,19 @@ func checkLargerLimitsWaitLonger(t *testing.T, s *State, limits []uint64) {
 				t.Fatalf("a state of %d bytes, %d commits of %d bytes: %s only from %+v on", size, s.Commits, s.bytes, rule, s.Options)
 			}
 			asked = asks()
+		}
+	}
+}
+
+// A structure keeps its options, so one that was created with both limits below the defaults must go on waiting.
+func TestSmallSnapshotBytesMakesACountWait(t *testing.T) {
+	t.Parallel()
+	s := newTestState()
+	s.Options = Options{SnapshotEntries: 1000, SnapshotBytes: 1 << 20}.WithDefaults()
+	s.Announced.Ref.Size, s.Index, s.Commits = 50<<20, 20_000, 20_000
+	for log, want := range map[uint64]bool{2 << 20: false, 25 << 20: true} {
+		if s.bytes = log; s.SnapshotDue() != want {
+			t.Errorf("after %d bytes: due is %t, want %t", log, !want, want)
 		}
 	}
 }
