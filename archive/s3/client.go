@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/xml"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -102,7 +103,11 @@ func responseOf(err error) errorResponse {
 }
 
 func (r errorResponse) Error() string {
-	return cmp.Or(r.Code, http.StatusText(r.status)) + ": " + r.Message
+	status := fmt.Sprintf("%d %s", r.status, http.StatusText(r.status))
+	if r.Code == "" && r.Message == "" {
+		return status
+	}
+	return cmp.Or(r.Code, status) + ": " + cmp.Or(r.Message, status)
 }
 
 // isWrongRegion reports whether the answer says that the bucket is in another region.

@@ -144,6 +144,20 @@ func TestAnswersBecomeErrors(t *testing.T) {
 	}
 }
 
+func TestAnswerOfAProxyNamesItsStatus(t *testing.T) {
+	isolate(t)
+	for status, text := range map[int]string{403: `"AccessDenied: 403 Forbidden"`, 405: `"405 Method Not Allowed"`} {
+		store, err := s3.New(s3.Config{Bucket: "bucket", Region: "eu-1", AccessKeyID: "id", SecretAccessKey: secret,
+			Endpoint: serve(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) })})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := store.Create(t.Context(), "x", nil); err == nil || !strings.Contains(err.Error(), text) {
+			t.Errorf("status %d: got %v, want %s", status, err, text)
+		}
+	}
+}
+
 func TestPrivateCA(t *testing.T) {
 	isolate(t)
 	t.Setenv("AWS_ACCESS_KEY_ID", "id")
