@@ -29,10 +29,10 @@ func (c counted) MarshalJSON() ([]byte, error) {
 }
 
 // captureAfter counts a word, captures the state, and counts the word again.
-func captureAfter(t *testing.T, word string) (write func(io.Writer) error) {
-	m := NewCopy(Spec[map[string]counted, string, bool]{
-		Initial:     func() map[string]counted { return map[string]counted{} },
-		Apply:       func(s *map[string]counted, word string, _ api.Commit) bool { (*s)[word]++; return true },
+func captureAfter[N ~int](t *testing.T, word string) (write func(io.Writer) error) {
+	m := NewCopy(Spec[map[string]N, string, bool]{
+		Initial:     func() map[string]N { return map[string]N{} },
+		Apply:       func(s *map[string]N, word string, _ api.Commit) bool { (*s)[word]++; return true },
 		ChangeCodec: textCodec{}, StateIsJSON: true,
 	})
 	m.Apply(1, [][]byte{[]byte(word)})
@@ -44,21 +44,30 @@ func captureAfter(t *testing.T, word string) (write func(io.Writer) error) {
 	return write
 }
 
-func TestChangesDoNotWaitForTheEncoder(t *testing.T) {
-	encodings.Store(0)
-	write := captureAfter(t, "a")
-	if got := encodings.Load(); got != 0 {
-		t.Errorf("Capture has encoded %d values", got)
-	}
+func TestSnapshotHoldsTheCapturedState(t *testing.T) {
 	var snapshot strings.Builder
-	if err := write(&snapshot); err != nil || snapshot.String() != ability.TypedHeader+`{"a":1}` {
+	if err := captureAfter[int](t, "a")(&snapshot); err != nil || snapshot.String() != ability.TypedHeader+`{"a":1}` {
 		t.Errorf("the snapshot is %q, %v", &snapshot, err)
 	}
 }
 
+// The writer runs beside Apply, with which a program's methods may share variables.
+func TestWriterCallsNoMethodOfTheProgram(t *testing.T) {
+	write := captureAfter[counted](t, "a")
+	encodings.Store(0)
+	var snapshot strings.Builder
+	if err := write(&snapshot); err != nil || snapshot.String() != ability.TypedHeader+`{"a":1}` {
+		t.Errorf("the snapshot is %q, %v", &snapshot, err)
+	}
+	if got := encodings.Load(); got != 0 {
+		t.Errorf("the writer has encoded %d values", got)
+	}
+}
+
+// Capture succeeds, so changes have not waited for the encoder.
 func TestWriterRefusesAStateThatJSONWouldAlter(t *testing.T) {
 	var snapshot strings.Builder
-	if err := captureAfter(t, "\xff")(&snapshot); !errors.Is(err, fault.ErrCodec) || snapshot.Len() > 0 {
+	if err := captureAfter[int](t, "\xff")(&snapshot); !errors.Is(err, fault.ErrCodec) || snapshot.Len() > 0 {
 		t.Errorf("the snapshot is %q, %v", &snapshot, err)
 	}
 }
