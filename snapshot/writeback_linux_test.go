@@ -56,7 +56,7 @@ func TestLargeSnapshotIsNotCached(t *testing.T) {
 	}
 	loaded, err := s.Open(2, ref)
 	must(t, err)
-	defer loaded.Close()
+	defer func() { _ = loaded.Close() }()
 	loaded.BypassCache()
 	_, err = io.Copy(io.Discard, loaded)
 	must(t, err)

@@ -158,7 +158,7 @@ func TestReplayDoesNotReadLargeBatchesAgain(t *testing.T) {
 				t.Fatal(err)
 			}
 			log = open()
-			defer log.Close()
+			defer func() { _ = log.Close() }()
 			h := hostOn(t, log, fixture.FixedClock{})
 			for h.Step() {
 			}
