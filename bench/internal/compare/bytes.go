@@ -1,7 +1,9 @@
 package compare
 
 import (
+	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/copycat-replication/copycat/bench/internal/report"
 )
@@ -14,37 +16,49 @@ type largeLoad struct {
 
 var largeLoads = []largeLoad{{"4 KiB", 4 << 10, 256}, {"64 KiB", 64 << 10, 64}, {"1 MiB", 1 << 20, 8}}
 
+// hashicorp keeps as much log as CopyCat's defaults do. That library counts its log in entries, so with the
+// settings for small changes it would fill gigabytes of new memory, and reach only a third of its rate.
+func (l largeLoad) hashicorp() entrant {
+	entries := 64 << 20 / l.bytes
+	flags := fmt.Sprintf("-snapshot-interval 200ms -snapshot-entries %d -trailing-logs %[1]d -log-cache %d -segment-size %d", entries, entries/4, 16<<20)
+	return variant(hashicorp, "64 MiB of log", strings.Fields(flags)...)
+}
+
 // preset is a case of this load through one interface.
 func (l largeLoad) preset(api string, entrants []entrant, flags ...string) preset {
 	return preset{
-		name:  api + ", " + l.name + ", " + strconv.Itoa(l.callers) + " at a time",
+		name:  fmt.Sprintf("%s, %s, %d at a time", api, l.name, l.callers),
 		flags: outstanding(l.callers, append(flags, "-payload", strconv.Itoa(l.bytes))...),
-		kind:  report.KindBytes, entrants: entrants, onRequest: LocalSetup(1),
+		kind:  report.KindBytes, entrants: entrants,
 	}
 }
 
 // inProcesses is preset with a process for each node.
 func (l largeLoad) inProcesses(api string, entrants []entrant, flags ...string) preset {
 	p := l.preset(api, entrants, flags...)
-	p.command = "cluster"
+	p.command, p.onRequest = "cluster", LocalSetup(1)
 	return p
 }
 
-// largeChanges enters the best peer for each interface.
+// largeChanges enters the best peers for each interface.
 func largeChanges() (cases []preset) {
 	keyed := variant(copycat, "key", "-key")
-	logs, maps := []entrant{ours, keyed, hashicorpSnapshots}, []entrant{ours, keyed, plain(etcd)}
 	for _, l := range largeLoads {
-		put := l.preset("Put", maps, "-blocking", "-proposers", "all", "-call", "put")
-		put.onRequest = Setup{plain(nats)}
-		cases = append(cases, l.inProcesses("Propose", logs, "-blocking"), l.inProcesses("channels", logs), put)
+		logs, maps := []entrant{ours, keyed, l.hashicorp()}, []entrant{ours, keyed, plain(etcd)}
+		if l.bytes < 1<<20 { // NATS's limit for a message with its headers
+			maps = append(maps, plain(nats))
+		}
+		cases = append(cases,
+			l.inProcesses("Propose", logs, "-blocking"),
+			l.inProcesses("channels", logs),
+			l.preset("Put", maps, "-blocking", "-proposers", "all", "-call", "put"))
 	}
 	return cases
 }
 
 func largeChangesOnDisk() (cases []preset) {
 	for _, l := range largeLoads {
-		cases = append(cases, l.inProcesses("Propose", []entrant{ours, hashicorpSnapshots}, "-blocking"))
+		cases = append(cases, l.inProcesses("Propose", []entrant{ours, l.hashicorp()}, "-blocking"))
 	}
 	return cases
 }
