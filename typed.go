@@ -57,7 +57,8 @@ type TypedMachine[S, C, R any] struct {
 	ChangeCodec Codec[C]
 	// Digest is how the copies are compared: see Digester. A function that returns nil turns the comparison off.
 	//
-	// The default hashes the data that JSON stores, without time zones and fields that are zero or empty.
+	// The default hashes the data that JSON stores, without time zones and fields that are zero or empty. It ignores
+	// an integer that a type's own method replaces with a name, because that may be an ID that differs between processes.
 	// There is no default with DiscardUnknown, or with a StateCodec other than JSONCodec.
 	Digest func(state *S) []byte
 	// DiscardUnknown lets snapshots erase the data that this version of the program does not know. Set it to remove
