@@ -26,7 +26,8 @@
 // # Files
 //
 // A snapshot is loaded into PATH.restoring, which then replaces PATH by a rename. Readers see the old or the new
-// database, also after a crash. Open removes a PATH.restoring that a crash has left.
+// database, also after a crash. Open creates a new database in the same way, and removes a PATH.restoring that a
+// crash has left.
 //
 // After a promotion, a recovery or an undo, the file may have changes that the cluster has discarded. It is replaced
 // too, and remains as PATH.replaced until you delete it or that happens again.

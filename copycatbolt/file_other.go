@@ -13,4 +13,6 @@ func openAs(string, string, fs.FileMode) (*os.File, error) {
 	return nil, fmt.Errorf("%w: this system cannot replace a database that is being read", errors.ErrUnsupported)
 }
 
+func tryLock(*os.File) error { return errors.ErrUnsupported }
+
 func abandon(*os.File) {}

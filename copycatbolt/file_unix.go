@@ -3,6 +3,7 @@
 package copycatbolt
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"syscall"
@@ -17,8 +18,17 @@ func openAs(path, name string, mode fs.FileMode) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// abandon releases a file that bbolt has failed to open. After a panic bbolt has left it mapped, so that closing it
-// would keep the lock. After an error bbolt has closed it, and both calls fail harmlessly.
+// tryLock takes the lock that bbolt takes, without waiting.
+func tryLock(f *os.File) error {
+	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		return ErrLocked
+	}
+	return os.NewSyscallError("flock", err)
+}
+
+// abandon unlocks and closes a file, also one that bbolt has failed to open. After a panic bbolt has left it mapped, so that
+// closing it would keep the lock. After an error bbolt has closed it, and both calls fail harmlessly.
 func abandon(f *os.File) {
 	if conn, err := f.SyscallConn(); err == nil {
 		_ = conn.Control(func(fd uintptr) { _ = syscall.Flock(int(fd), syscall.LOCK_UN) })

@@ -38,6 +38,9 @@ func openStore(path string) (*store, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := createIfEmpty(path); err != nil {
+		return nil, err
+	}
 	f, err := openFile(path, path, 0o600)
 	if err != nil {
 		return nil, err
@@ -51,6 +54,36 @@ func openStore(path string) (*store, error) {
 	f.users = 1
 	life, end := context.WithCancel(context.Background())
 	return &store{path: path, life: life, end: end, closed: make(chan struct{}), current: f, openFiles: 1}, nil
+}
+
+// createIfEmpty puts an empty database in place of a missing file, or one of zero bytes. bbolt would write it in place, and
+// a full disk or a crash would then leave a file that cannot be told from a user's corrupt database.
+func createIfEmpty(path string) error {
+	placeholder, err := openAs(path, path, 0o600)
+	if err != nil {
+		return err
+	}
+	defer abandon(placeholder)
+	opened, err := placeholder.Stat()
+	if err != nil || !opened.Mode().IsRegular() || opened.Size() > 0 {
+		return err
+	}
+	if err := tryLock(placeholder); err != nil {
+		return err
+	}
+	if path, err = filepath.EvalSymlinks(path); err != nil { // a rename would replace the link
+		return err
+	}
+	// Another process may have written or replaced the file before the lock was taken.
+	atPath, err := os.Stat(path)
+	if err != nil || !os.SameFile(opened, atPath) || atPath.Size() > 0 {
+		return err
+	}
+	f, err := writeAndRename(path, func(*file) error { return nil })
+	if err != nil {
+		return err
+	}
+	return f.Close()
 }
 
 func removeIfPresent(path string) error {
@@ -110,32 +143,43 @@ func (s *store) replace(keepOld bool, fill func(*file) error) error {
 		return err
 	}
 	defer s.release(locked)
-	old, err := os.Stat(s.path)
+	next, err := writeAndRename(s.path, func(next *file) error {
+		if err := fill(next); err != nil || !keepOld {
+			return err
+		}
+		return s.linkReplaced()
+	})
 	if err != nil {
 		return err
 	}
-	temporary := s.path + restoringSuffix
+	s.install(next)
+	return nil
+}
+
+// writeAndRename has fill write a new database, and renames that to path. The caller holds the lock of the file at path.
+func writeAndRename(path string, fill func(*file) error) (*file, error) {
+	old, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	temporary := path + restoringSuffix
 	if err := removeIfPresent(temporary); err != nil {
-		return err
+		return nil, err
 	}
-	next, err := openFile(temporary, s.path, 0o600)
+	next, err := openFile(temporary, path, 0o600)
 	if err != nil {
-		return errors.Join(err, removeIfPresent(temporary))
+		return nil, errors.Join(err, removeIfPresent(temporary))
 	}
 	if err = os.Chmod(temporary, old.Mode().Perm()); err == nil {
 		err = fill(next)
 	}
-	if err == nil && keepOld {
-		err = s.linkReplaced()
-	}
 	if err == nil {
-		err = os.Rename(temporary, s.path)
+		err = os.Rename(temporary, path)
 	}
 	if err != nil {
-		return errors.Join(err, next.Close(), os.Remove(temporary))
+		return nil, errors.Join(err, next.Close(), os.Remove(temporary))
 	}
-	s.install(next)
-	return nil
+	return next, nil
 }
 
 func (s *store) linkReplaced() error {
