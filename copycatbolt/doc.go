@@ -30,7 +30,8 @@
 // crash has left.
 //
 // After a promotion, a recovery or an undo, the file may have changes that the cluster has discarded. It is replaced
-// too, and remains as PATH.replaced until you delete it or that happens again.
+// too, and remains as PATH.replaced until you delete it. An earlier PATH.replaced is renamed to PATH.replaced.1,
+// PATH.replaced.2 and so on.
 //
 // Each open file reserves its size plus 64 GiB of address space, which takes no memory. Once the file outgrows that, a
 // write may have to wait for a snapshot or a long View, until the next restart. While a snapshot is written, bbolt

@@ -254,3 +254,29 @@ func TestCloseWaitsForReadersAndEndsAllCalls(t *testing.T) {
 		check(t, tryOpen(t, c.Node(0), path))
 	})
 }
+
+func TestEveryReplacedFileIsKept(t *testing.T) {
+	path := plainFile(t, op{Key: "a", Value: "1"})
+	s, err := openStore(path)
+	check(t, err)
+	for _, value := range []string{"2", "3", "4"} {
+		check(t, s.replace(true, func(next *file) error {
+			return next.write(func(tx *bolt.Tx) error {
+				_, err := applyOp(tx, op{Key: "a", Value: value}, copycat.Commit{})
+				return err
+			})
+		}))
+		if value == "3" {
+			check(t, s.linkReplaced()) // as in an attempt that ends before its rename
+		}
+	}
+	check(t, s.close(t.Context()))
+	for suffix, value := range map[string]string{".replaced.1": "1", ".replaced.2": "2", ".replaced": "3", "": "4"} {
+		if content := plainContent(t, path+suffix); content != "items#1{a="+value+"}" {
+			t.Errorf("PATH%s has %q", suffix, content)
+		}
+	}
+	if exists(path + ".replaced.3") {
+		t.Error("a file was kept twice")
+	}
+}

@@ -182,11 +182,36 @@ func writeAndRename(path string, fill func(*file) error) (*file, error) {
 	return next, nil
 }
 
+// linkReplaced gives the file a second name. An earlier file of that name may have lost changes that nobody has saved yet.
 func (s *store) linkReplaced() error {
-	if err := removeIfPresent(s.path + replacedSuffix); err != nil {
+	current, err := os.Stat(s.path)
+	if err != nil {
 		return err
 	}
-	return os.Link(s.path, s.path+replacedSuffix)
+	replaced := s.path + replacedSuffix
+	earlier, err := os.Lstat(replaced)
+	if err == nil {
+		if os.SameFile(current, earlier) { // an interrupted attempt has linked it
+			return nil
+		}
+		err = renameToNumbered(replaced)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return os.Link(s.path, replaced)
+}
+
+// renameToNumbered appends the lowest unused number to the name of a file.
+func renameToNumbered(path string) error {
+	for n := 1; ; n++ {
+		numbered := fmt.Sprintf("%s.%d", path, n)
+		if _, err := os.Lstat(numbered); errors.Is(err, fs.ErrNotExist) {
+			return os.Rename(path, numbered)
+		} else if err != nil {
+			return err
+		}
+	}
 }
 
 func (s *store) install(next *file) {
