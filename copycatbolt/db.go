@@ -18,13 +18,13 @@ import (
 //
 // Several changes share a transaction, which is rolled back and repeated after a rejection. So the function can be called more
 // than once for a change, and must have no effect outside tx, except through tx.OnCommit. It must not call the DB.
-// These uses of bbolt depend on where a transaction begins, which differs between copies. [Check] looks for them:
+// These uses of bbolt depend on where a transaction begins and on the page layout, which differ between copies.
+// [Check] looks for them:
 //
-//   - Put with a nil value, for which Get returns nil until the commit. Pass []byte{} instead.
-//   - Put with a buffer that a later call overwrites.
 //   - Next after a Put or Delete in the cursor's bucket, and Prev after any Delete there. Use Seek, or collect the keys first.
 //   - Stats, Size and ID.
 //
+// Put may be given a nil value, or a buffer that the next call of the function reuses.
 // The result and the error may hold slices from Get or a cursor, which are copied before Propose returns them.
 type Apply[C, R any] func(tx *bolt.Tx, change C, c copycat.Commit) (R, error)
 

@@ -12,8 +12,11 @@ import (
 // detach replaces each slice and string in *value that points into the database's memory map by a copy. bbolt reuses
 // those pages after the transaction. All else stays as it is, so that errors keep their identity.
 func detach[T any](tx *bolt.Tx, value *T) {
-	d := detacher{start: tx.DB().Info().Data, size: uintptr(tx.Size())}
-	d.visit(reflect.ValueOf(value).Elem())
+	newDetacher(tx).visit(reflect.ValueOf(value).Elem())
+}
+
+func newDetacher(tx *bolt.Tx) *detacher {
+	return &detacher{start: tx.DB().Info().Data, size: uintptr(tx.Size())}
 }
 
 type detacher struct {

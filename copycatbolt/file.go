@@ -24,8 +24,8 @@ const (
 // file is an open bbolt database.
 type file struct {
 	*bolt.DB
-	moves *moveWatcher
-	users int // guarded by the store's mu
+	watcher *watcher
+	users   int // guarded by the store's mu
 }
 
 // openFile opens or creates the database at path, without writing to one that exists. bbolt takes finalPath for its path.
@@ -47,9 +47,9 @@ func openMapped(path, finalPath string, mode fs.FileMode, mapSize int) (*file, e
 	if err != nil {
 		return nil, err
 	}
-	f, taken := &file{moves: &moveWatcher{}}, false
+	f, taken := &file{watcher: &watcher{}}, false
 	opts := &bolt.Options{
-		Timeout: lockPatience, InitialMmapSize: mapSize, FreelistType: bolt.FreelistMapType, Logger: f.moves,
+		Timeout: lockPatience, InitialMmapSize: mapSize, FreelistType: bolt.FreelistMapType, Logger: f.watcher,
 		NoFreelistSync: true, // or bbolt may write to a file that is then refused
 		OpenFile: func(name string, flag int, mode fs.FileMode) (*os.File, error) {
 			if taken { // Tx.CopyFile calls this too

@@ -80,14 +80,14 @@ func (t *transaction) fill(tx *bolt.Tx) error {
 	if !m.isContinuedBy(t.changes[0].commit.Position) {
 		return errOtherPrefix
 	}
-	accepted := 0
-	for i := range t.changes {
+	accepted, isolator := 0, newIsolator(tx)
+	for i := 0; i < len(t.changes); i++ { // applyAt may drop the later changes
 		c := &t.changes[i]
 		if c.commit.First <= m.Applied {
 			continue
 		}
 		if c.rejection == nil {
-			if err := t.applyAt(tx, i, accepted); err != nil {
+			if err := t.applyAt(tx, isolator, i, accepted); err != nil {
 				return err
 			}
 			accepted++
@@ -98,16 +98,20 @@ func (t *transaction) fill(tx *bolt.Tx) error {
 }
 
 // applyAt applies the change at an index. It returns errRepeat if the transaction must not keep what that has written.
-func (t *transaction) applyAt(tx *bolt.Tx, index, acceptedBefore int) error {
+func (t *transaction) applyAt(tx *bolt.Tx, isolator *isolator, index, acceptedBefore int) error {
 	c := &t.changes[index]
+	t.file.watcher.take() // this package's own calls
 	err := t.apply(tx, c)
-	switch moved := t.file.moves.moved.Swap(false); {
-	case moved && acceptedBefore > 0:
+	switch calls := t.file.watcher.take(); {
+	case calls.moved && acceptedBefore > 0:
 		c.outcome, c.rejection = nil, nil
 		t.changes, t.failure = t.changes[:index], nil
 	case err != nil:
 		t.changes, t.failure = t.changes[:index], fmt.Errorf("change %d: %w", c.commit.First, err)
 	case c.rejection == nil:
+		if isLast := index == len(t.changes)-1; !isLast && !isolator.isolate(calls.putKeys) {
+			t.changes, t.failure = t.changes[:index+1], nil
+		}
 		return nil
 	default:
 		if t.repeated += acceptedBefore; t.repeated > maxRepeated {

@@ -278,10 +278,20 @@ func TestCheckFindsWhatDependsOnTheTransaction(t *testing.T) {
 				return 0, errRefused
 			}
 			return 1, b.Put(key, nil)
-		}, copycat.ErrDiverged},
+		}, nil},
 		"reused buffer": {func(b *bolt.Bucket, key []byte) (int, error) {
 			buffer = append(buffer[:0], key...)
 			return 0, b.Put(key, buffer)
+		}, nil},
+		"Next after Delete": {func(b *bolt.Bucket, key []byte) (deleted int, err error) {
+			if string(key) != "c" {
+				return 0, b.Put(key, key)
+			}
+			c := b.Cursor()
+			for k, _ := c.First(); k != nil && err == nil; k, _ = c.Next() {
+				deleted, err = deleted+1, c.Delete()
+			}
+			return deleted, err
 		}, copycat.ErrDiverged},
 		"stats":  {func(b *bolt.Bucket, key []byte) (int, error) { return b.Stats().KeyN, b.Put(key, key) }, copycat.ErrDiverged},
 		"chance": {func(b *bolt.Bucket, key []byte) (int, error) { return 0, b.Put(key, fmt.Append(nil, rand.Int())) }, copycat.ErrDiverged},
