@@ -27,7 +27,7 @@ func WithCodec[T any](codec copycat.Codec[T]) Option { return func(o *options) {
 // WithRetention makes Open store the limits that are not zero, for all handles. The others stay as they
 // are. To remove an age limit, call SetRetention.
 //
-// Open deletes no events, because an older version of the program may call it. On a log that has events, it therefore
+// Open deletes no events, because an older version of the program may call it. After a log's first event, it therefore
 // only raises a limit that was chosen before. It logs a warning instead of adding or lowering one: call SetRetention for that.
 func WithRetention(r Retention) Option {
 	return func(o *options) { o.retention = o.retention.with(r) }

@@ -111,13 +111,13 @@ func (r Retention) raising(named Retention) Retention {
 // admit returns the named limits that Open may store, and warns of the others.
 func (l *Log[T]) admit(named Retention) (Retention, error) {
 	var stored Retention
-	var empty bool
-	if err := l.handle.View(func() { stored, empty = l.chosenRetention(), l.machine.records.Len() == 0 }); err != nil || empty {
+	var unused bool
+	if err := l.handle.View(func() { stored, unused = l.chosenRetention(), l.machine.next == 1 }); err != nil || unused {
 		return named, err
 	}
 	admitted := stored.raising(named)
 	if admitted != named {
-		l.handle.Logger().Warn("Open does not add or lower a limit of a log that has events; call SetRetention for that",
+		l.handle.Logger().Warn("Open does not add or lower a limit of a log that has had events; call SetRetention for that",
 			"option", named, "retention", stored.with(admitted))
 	}
 	return admitted, nil

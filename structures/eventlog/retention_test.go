@@ -71,6 +71,20 @@ func TestOpenOnlyRaisesTheLimitsOfALogWithEvents(t *testing.T) {
 	})
 }
 
+func TestOpenDoesNotLowerTheLimitsOfAnEmptiedLog(t *testing.T) {
+	rig.Simulate(t, 1, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
+		outdated, current := WithRetention(Retention{MaxAge: time.Second}), Retention{MaxAge: time.Hour}
+		l := rig.Must(Open[int](ctx, c.Nodes[0], "log", outdated))(t)
+		rig.Must(l.Append(ctx, 1))(t)
+		time.Sleep(3 * time.Second)
+		rig.Is(t, l.SetRetention(ctx, current), nil)
+		got := rig.Must(rig.Must(Open[int](ctx, c.Nodes[0], "log", outdated))(t).Status(ctx))(t)
+		if got.Oldest != 2 || got.Retention != current {
+			t.Errorf("%+v, want no events and %+v", got, current)
+		}
+	})
+}
+
 func TestRetentionOfStatusChangesNothing(t *testing.T) {
 	rig.Simulate(t, 1, func(ctx context.Context, t *testing.T, c *rig.Cluster) {
 		for i, chosen := range []Retention{{}, {MaxAge: time.Hour}, {MaxBytes: DefaultMaxBytes}, {time.Hour, 1 << 20}} {
