@@ -29,15 +29,15 @@ func (h *Host) BeginExit() { h.exiting.Store(true) }
 
 // KeepQuorums precedes HandOver. It has the leaders move votes to nodes that stay, in each group that would lose its
 // quorum with this node. It runs beside the caller's other work until ready is closed. It then returns as soon as no
-// group needs this node, or limit has passed since the call. It returns the structures that still need this node.
+// group needs this node, or limit has passed since the call. It returns the structures that lose their quorum with
+// this node, whether or not their votes could have moved. If the whole cluster stops, that is expected, and it returns none.
 func (h *Host) KeepQuorums(ready <-chan struct{}, limit time.Duration) (endangered []id.Structure) {
 	if h.env.IsClient(h.env.Node) && !h.hasVote() {
 		return nil
 	}
-	h.env.ForgetNodes() // a node may have joined since the last tick
 	ctx, cancel := context.WithCancel(h.env.Ctx)
 	defer cancel()
-	call, end := newRollCall(h), h.env.Clock.Now().Add(limit)
+	call, began := newRollCall(h), h.env.Clock.Now()
 	for {
 		isReady := isClosed(ready) // before the look, which must be the last thing that the node does
 		groups := h.registry.replicas()
@@ -45,14 +45,21 @@ func (h *Host) KeepQuorums(ready <-chan struct{}, limit time.Duration) (endanger
 		needs := h.askNeeds(ctx, groups, ask)
 		call.setWaits(len(needs[replica.NeedMoves]) > 0)
 		isPending := len(needs[replica.NeedMoves])+len(needs[replica.NeedAnswers]) > 0
-		isOver := !isPending || !h.env.Clock.Now().Before(end)
-		if isReady && isOver || ctx.Err() != nil {
-			return slices.Concat(needs[replica.NeedMoves], needs[replica.NeedAnswers], needs[replica.NeedInVain])
-		}
-		if isPending {
+		endangered = slices.Concat(needs[replica.NeedMoves], needs[replica.NeedAnswers], needs[replica.NeedInVain])
+		switch waited := h.env.Clock.Now().Sub(began); {
+		case ctx.Err() != nil:
+			return endangered
+		case isPending && (waited < limit || !isReady):
 			h.awaitWithin(ctx, changed, exitPoll)
-		} else {
+		case !isReady:
 			h.awaitWithin(ctx, ready, exitIdlePoll)
+		case !call.hasAllAnswers(ask) && waited < exitPoll:
+			// A node that has not heard of this shutdown would take it for a crash. No quorum depends on that.
+			h.awaitWithin(ctx, changed, exitPoll-waited)
+		case call.isClusterStop():
+			return nil
+		default:
+			return endangered
 		}
 	}
 }
@@ -94,8 +101,12 @@ func (h *Host) askNeeds(ctx context.Context, groups []*replica.Replica, ask repl
 		}
 		need, err := answer.Await(ctx, h.env.Tasks)
 		st := groups[i].SharedStatus()
-		if isLate := err != nil && ctx.Err() != nil; isLate && mayNeedNode(st, ask) {
+		switch isLate := err != nil && ctx.Err() != nil; {
+		case !isLate || !mayNeedNode(st, ask):
+		case len(st.Voters) >= planner.FewVoters:
 			need = replica.NeedAnswers
+		case st.Voter:
+			need = replica.NeedInVain
 		}
 		needs[need] = append(needs[need], st.Group.Structure)
 	}
@@ -105,5 +116,5 @@ func (h *Host) askNeeds(ctx context.Context, groups []*replica.Replica, ask repl
 func mayNeedNode(st *api.GroupStatus, ask replica.NeedsNode) bool {
 	away := slices.DeleteFunc(slices.Collect(maps.Values(st.Voters)), ask.Stays)
 	majorityStays := majority.Is(len(st.Voters)-len(away), len(st.Voters))
-	return len(st.Voters) >= planner.FewVoters && (st.Joint || !majorityStays)
+	return st.Joint || !majorityStays
 }

@@ -40,6 +40,7 @@ func (h *Host) PeerUp(node id.Node, incarnation uint64) {
 	h.rt.Watch.Contacted(node)
 	h.rt.Refusals.Heard(node)
 	h.rt.Disconnections.Remove(node)
+	h.rt.Exits.Connected(node)
 	h.rt.Restarts.Connected(node, incarnation, h.env.Clock.Now())
 	h.env.ForgetStopping(node)
 	h.rt.CheckOwner(node)

@@ -22,14 +22,18 @@ const rollCallTimeout = 2 * time.Second
 
 // rollCall keeps telling the voting nodes that this one shuts down, and asking whether they do.
 type rollCall struct {
-	host  *Host
-	asked map[id.Node]bool // only poll uses it
+	host *Host
 
-	mu      sync.Mutex // guards what follows
-	answers map[id.Node]api.Presence
-	older   map[id.Node]bool
-	changed chan struct{} // closed and replaced when an answer changes
-	waits   bool
+	// Only the caller of poll uses these.
+	asked   map[id.Node]bool
+	crashed int // as of the last poll
+
+	mu       sync.Mutex // guards what follows
+	answers  map[id.Node]api.Presence
+	older    map[id.Node]bool
+	changed  chan struct{} // closed and replaced when an answer changes
+	waits    bool
+	isShared bool // another node has answered that it stops too
 }
 
 func newRollCall(h *Host) *rollCall {
@@ -51,6 +55,9 @@ func (c *rollCall) poll(ctx context.Context, groups []*replica.Replica) (_ repli
 			}
 		}
 	}
+	// In this order, a node that returns just now is in at least one of the two lists.
+	down := h.env.Directory.DownVoters(func(string) bool { return true })
+	h.env.ForgetNodes()
 	for _, n := range h.env.LiveNodes() {
 		if mayVote := voters[n.ID] || !n.IsClient(); mayVote && !c.asked[n.ID] {
 			c.asked[n.ID] = h.env.Spawn(func() { c.keepAsking(ctx, n.ID) })
@@ -64,7 +71,40 @@ func (c *rollCall) poll(ctx context.Context, groups []*replica.Replica) (_ repli
 			ask.Answers[node] = api.Down
 		}
 	}
+	if c.crashed = c.countCrashed(ask, down); c.isShared {
+		ask.Awaited = c.crashed
+	}
 	return ask, c.changed
+}
+
+// countCrashed counts the voting nodes that are down by gossip or by their answer, and have not announced a shutdown.
+func (c *rollCall) countCrashed(ask replica.NeedsNode, down []id.Node) int {
+	for node, presence := range ask.Answers {
+		if presence == api.Down && !slices.Contains(down, node) {
+			down = append(down, node)
+		}
+	}
+	return len(slices.DeleteFunc(down, c.host.rt.Exits.HasStopped))
+}
+
+// hasAllAnswers reports whether each node that was asked has answered, or counts as down.
+func (c *rollCall) hasAllAnswers(ask replica.NeedsNode) bool {
+	for node := range c.asked {
+		if _, answered := ask.Answers[node]; !answered {
+			return false
+		}
+	}
+	return true
+}
+
+// isClusterStop reports whether all nodes stop or have stopped in order. A node that is only down may be cut off.
+func (c *rollCall) isClusterStop() bool {
+	for node := range c.asked {
+		if !c.host.rt.Exits.HasStopped(node) {
+			return false
+		}
+	}
+	return c.crashed == 0
 }
 
 func (c *rollCall) keepAsking(ctx context.Context, node id.Node) {
@@ -78,6 +118,7 @@ func (c *rollCall) keepAsking(ctx context.Context, node id.Node) {
 		case isSilent:
 			c.record(node, api.Down, false)
 		case answer.Stopping:
+			c.host.noteExit(liveness.ExitReport{Stopping: []id.Node{node}})
 			c.record(node, api.Stops, false)
 		default:
 			c.record(node, api.Stays, err != nil) // an older release refuses the method
@@ -94,6 +135,7 @@ func (c *rollCall) record(node id.Node, presence api.Presence, isOlder bool) {
 		c.changed = make(chan struct{})
 	}
 	c.answers[node], c.older[node] = presence, isOlder
+	c.isShared = c.isShared || presence == api.Stops
 }
 
 // setWaits says whether this node waits for votes to move. The leaders on this node hear it at once, and the others

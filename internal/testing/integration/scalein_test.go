@@ -161,12 +161,121 @@ func TestScaleInKeepsEveryQuorum(t *testing.T) {
 	}
 }
 
+// catalogVoters lists the nodes that vote in the catalog, and then the others.
+func (s scaled) catalogVoters() (nodes []int) {
+	structures := s.Node(0).Status().Structures
+	catalog := structures[slices.IndexFunc(structures, func(st copycat.StructureStatus) bool { return st.Catalog })]
+	for i := range s.Len() {
+		if slices.Contains(catalog.Voters, s.Node(i).Status().NodeID) {
+			nodes = slices.Insert(nodes, 0, i)
+		} else {
+			nodes = append(nodes, i)
+		}
+	}
+	return nodes
+}
+
+// Three of the catalog's five voters stop. Of the three nodes that stay, one has been killed.
+func TestScaleInBesideARestart(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		killed int // its place in catalogVoters
+		back   time.Duration
+		warns  bool
+	}{
+		"a voter returns":      {killed: 3, back: 3 * time.Second},
+		"a spare node returns": {killed: 5, back: 3 * time.Second},
+		"it returns very late": {killed: 3, back: 15 * time.Second, warns: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runScaled(t, "aaaaaa", nil, func(s scaled) {
+				nodes := s.catalogVoters()
+				s.Kill(nodes[c.killed])
+				var restart sync.WaitGroup
+				restart.Go(func() {
+					time.Sleep(c.back)
+					s.Restart(nodes[c.killed])
+				})
+				s.stop(0, nodes[:3]...)
+				restart.Wait()
+				ctx, cancel := context.WithTimeout(s.t.Context(), 15*time.Second)
+				defer cancel()
+				_, err := s.Node(nodes[4]).DataStructures(ctx)
+				if warned := strings.Contains(s.warnings.String(), "catalog"); warned != c.warns || (err != nil) != c.warns {
+					s.t.Errorf("the catalog answers %v, and the log has %q", err, s.warnings)
+				}
+			})
+		})
+	}
+}
+
+func TestShutdownWarnsWhereNoVoteCanMove(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		zones    string
+		before   func(scaled)
+		stopping []int
+	}{
+		"too few nodes stay": {"aaa", func(scaled) {}, []int{1, 2}},
+		"the only voter":     {"aa", func(scaled) {}, []int{0}},
+		"the quorum is gone": {"aaaaa", func(s scaled) { s.Kill(0); s.Kill(1); s.Kill(2) }, []int{3}},
+		"the node is cut off": {"aaa", func(s scaled) {
+			s.Isolate(2)
+			time.Sleep(5 * time.Second)
+		}, []int{2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runScaled(t, c.zones, nil, func(s scaled) {
+				c.before(s)
+				if took := s.stop(0, c.stopping...); took > 3*time.Second || !strings.Contains(s.warnings.String(), "catalog") {
+					s.t.Errorf("a Shutdown took %v, and the log has %q", took, s.warnings)
+				}
+			})
+		})
+	}
+}
+
+func TestRestartAmongDistantNodesLogsNoWarning(t *testing.T) {
+	runScaled(t, "abc", nil, func(s scaled) {
+		s.SetLatency(0, 1, 60*time.Millisecond)
+		s.SetLatency(0, 2, 60*time.Millisecond)
+		if took := s.stop(0, 0); took > 2*time.Second || s.warnings.String() != "" {
+			s.t.Errorf("the Shutdown took %v, and the log has %q", took, s.warnings)
+		}
+	})
+}
+
+func TestClusterStopWaitsForNoNodeThatIsDown(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		killed  bool // node 0
+		batches [][]int
+	}{
+		"at once":      {true, [][]int{{1, 2, 3, 4, 5}}},
+		"node by node": {true, [][]int{{1}, {2}, {3}, {4}, {5}}},
+		"pair by pair": {false, [][]int{{0, 1}, {2, 3}, {4, 5}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runScaled(t, "aaaaaa", nil, func(s scaled) {
+				if c.killed {
+					s.Kill(0)
+				}
+				for _, nodes := range c.batches {
+					if took := s.stop(0, nodes...); took > 5*time.Second {
+						s.t.Errorf("the Shutdown of %v took %v", nodes, took)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestRestartsMoveNoVote(t *testing.T) {
 	runScaled(t, "aaaaa", func(_ int, cfg *copycat.Config) { cfg.DisableBalancing = true }, func(s scaled) {
 		before := fmt.Sprint(s.voters())
 		for _, nodes := range [][]int{{0}, {1}, {2}, {3}, {4}, {0, 1, 2, 3, 4}} {
-			if took := s.stop(0, nodes...); took > 100*time.Millisecond {
-				s.t.Errorf("the Shutdown of %v took %v", nodes, took)
+			if took := s.stop(0, nodes...); took > 100*time.Millisecond || s.warnings.String() != "" {
+				s.t.Errorf("the Shutdown of %v took %v, and the log has %q", nodes, took, s.warnings)
 			}
 			var starts sync.WaitGroup
 			for _, i := range nodes {

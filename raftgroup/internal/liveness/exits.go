@@ -21,6 +21,7 @@ type Exits struct {
 	waitedAt   time.Time
 	stopping   map[id.Node]time.Time
 	silent     map[id.Node]time.Time
+	stopped    map[id.Node]bool // reported as stopping, and not connected since
 }
 
 // ExitReport is what a node that shuts down has found out.
@@ -48,6 +49,26 @@ func (x *Exits) Note(report ExitReport, now time.Time) {
 	}
 	stamp(&x.stopping, report.Stopping)
 	stamp(&x.silent, report.Silent)
+	for _, node := range report.Stopping {
+		if !x.stopped[node] && len(x.stopped) >= maxProcesses {
+			clear(x.stopped)
+		}
+		lazymap.Put(&x.stopped, node, true)
+	}
+}
+
+// HasStopped reports whether a node has begun an orderly shutdown, and has not connected since.
+func (x *Exits) HasStopped(node id.Node) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.stopped[node]
+}
+
+// Connected records a new connection with a node, which may have restarted.
+func (x *Exits) Connected(node id.Node) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	delete(x.stopped, node)
 }
 
 // Any reports whether some node shuts down.

@@ -27,3 +27,16 @@ func TestExitReportsCountUntilTheyAreNotRepeated(t *testing.T) {
 		}
 	}
 }
+
+func TestOrderlyStopIsRememberedUntilTheNodeConnects(t *testing.T) {
+	var x Exits
+	stops, silent, now := id.Node{1}, id.Node{2}, time.Unix(1, 0)
+	x.Note(ExitReport{Stopping: []id.Node{stops}, Silent: []id.Node{silent}}, now)
+	x.Note(ExitReport{}, now.Add(time.Hour))
+	if !x.HasStopped(stops) || x.HasStopped(silent) {
+		t.Errorf("the nodes that have stopped are %v", x.stopped)
+	}
+	if x.Connected(stops); x.HasStopped(stops) {
+		t.Error("a node that has connected again counts as stopped")
+	}
+}

@@ -22,10 +22,10 @@ type Need int
 
 // The answers to NeedsNode.
 const (
-	NeedNone    Need = iota // a majority stays, or none can be had
-	NeedAnswers             // it depends on nodes that have not answered
+	NeedNone    Need = iota // a majority stays, or this node has no vote and no wait would help
+	NeedAnswers             // it depends on nodes that have not answered, or may be restarting
 	NeedMoves               // votes have to move first
-	NeedInVain              // votes would have to move, but the leader's release moves none
+	NeedInVain              // the quorum is lost with this node, and no wait would help
 )
 
 // NeedsNode asks a replica on a node that shuts down whether its group would lose the quorum with that node. If so, it
@@ -33,6 +33,9 @@ const (
 type NeedsNode struct {
 	Answers map[id.Node]api.Presence // a node without an entry may still answer
 	Older   map[id.Node]bool         // their release does not know of such shutdowns
+	// Awaited counts the voting nodes that have crashed, and may be restarting. It is 0 unless another node stops too,
+	// so that a cluster that stops node by node does not wait for them.
+	Awaited int
 }
 
 // Stays reports whether a node has answered that it stays.
@@ -85,20 +88,43 @@ func (ask NeedsNode) judge(g *Replica) Need {
 		return ask.Stays(node) && (!g.isLeader() || matches[r] >= g.leader.pastJoint)
 	}
 	switch {
-	case len(voters) < planner.FewVoters, !isQuorum(isUp), isQuorum(staysInformed):
+	case isQuorum(staysInformed):
 		return NeedNone
+	case len(voters) < planner.FewVoters, !isQuorum(isUp):
+		return ask.judgeWithoutMoves(g)
 	case grouplog.IsJoint(g.state.Conf), isQuorum(ask.Stays):
 		return NeedMoves
+	case isQuorum(mayStay):
+		return NeedAnswers
 	}
 	plan := g.leader.rebalancer.Plan(g.leader.view(g, g.host.LiveNodes()))
 	plan.Presence = func(node id.Node) api.Presence { return ask.Answers[node] }
 	switch {
 	case !plan.CanRescue():
-		return NeedNone
-	case isQuorum(mayStay) || !ask.isEnough(plan):
+		return ask.judgeWithoutMoves(g)
+	case !ask.isEnough(plan):
 		return NeedAnswers
 	}
 	return NeedMoves
+}
+
+// judgeWithoutMoves is for a group that has no majority that stays, and cannot move its votes now.
+func (ask NeedsNode) judgeWithoutMoves(g *Replica) Need {
+	staying := 0
+	for _, n := range g.host.LiveNodes() {
+		if ask.Answers[n.ID] == api.Stays && !n.NonVoting { // or has not answered
+			staying++
+		}
+	}
+	voters := len(g.state.Conf.GetVoters())
+	returnWouldHelp := ask.Awaited > 0 && voters >= planner.FewVoters && majority.Is(staying+ask.Awaited, voters)
+	switch {
+	case returnWouldHelp && staying > 0:
+		return NeedAnswers
+	case votes(g.state.Conf, uint64(g.self)):
+		return NeedInVain
+	}
+	return NeedNone
 }
 
 // isEnough reports whether the nodes that have answered could keep the quorum. Without that check, a cluster that stops
