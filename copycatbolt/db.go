@@ -150,5 +150,9 @@ func (db *DB[C, R]) Position() copycat.Position { return db.replica.subscription
 // Close ends the subscription, waits for a running snapshot and calls of View, and closes the file. Call it before the node's Shutdown,
 // or afterwards to release the file. If ctx ends first, the file is closed in the background. Close may be called again.
 func (db *DB[C, R]) Close(ctx context.Context) error {
-	return errors.Join(db.keeper.Close(ctx), db.replica.store.close(ctx))
+	err := db.keeper.Close(ctx)
+	if err != nil { // the keeper may not have begun to unsubscribe, and the closed file would count as a failure
+		_ = db.replica.subscription.Load().Unsubscribe(ctx)
+	}
+	return errors.Join(err, db.replica.store.close(ctx))
 }

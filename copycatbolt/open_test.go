@@ -255,6 +255,33 @@ func TestCloseWaitsForReadersAndEndsAllCalls(t *testing.T) {
 	})
 }
 
+// Simulate fails the test if a node reports a failed state machine.
+func TestCloseWithAnEndedContextIsNoFailure(t *testing.T) {
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		path := tempPath(t)
+		db := mustOpen(t, c.Node(0), path)
+		c.Isolate(0)
+		brief := within(t, 100*time.Millisecond)
+		_, err := db.Propose(brief, op{Key: "a", Value: "1"})
+		wantError(t, err, context.DeadlineExceeded)
+		other := make(chan error)
+		go func() {
+			_, err := db.Propose(t.Context(), op{Key: "b", Value: "2"})
+			other <- err
+		}()
+		time.Sleep(100 * time.Millisecond)
+		wantError(t, db.Close(brief), context.DeadlineExceeded)
+		c.Heal()
+		wantError(t, <-other, copycat.ErrNoResult)
+		if time.Sleep(time.Minute); hasCondition(c.Node(0), copycat.ConditionDatabaseFailed) {
+			t.Error("the node reports a failed database")
+		}
+		if content := contentOf(t, mustOpen(t, c.Node(0), path), copycat.Linearizable); !strings.Contains(content, "b=2") {
+			t.Errorf("the reopened database has %q", content)
+		}
+	})
+}
+
 func TestEveryReplacedFileIsKept(t *testing.T) {
 	path := plainFile(t, op{Key: "a", Value: "1"})
 	s, err := openStore(path)

@@ -78,6 +78,25 @@ func TestLastingDatabaseFailure(t *testing.T) {
 	})
 }
 
+func TestDatabaseMayBeClosedAfterUnsubscribeTimesOut(t *testing.T) {
+	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		d := &tape{}
+		sub := rig.Must(openTape(ctx, c.Node(0), d))(t)
+		rig.Must(sub.Propose(ctx, []byte("a")))(t)
+		c.Isolate(0)
+		rig.Is(t, sub.Send(ctx, []byte("b")), nil)
+		brief, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		defer cancel()
+		rig.Is(t, sub.Unsubscribe(brief), context.DeadlineExceeded)
+		d.failApply.Store(true)
+		c.Heal()
+		expectOnErrors(t, sub.Errors(), errLocked)
+		time.Sleep(time.Minute)
+		rig.Equal(t, isReady(c.Node(0)), true)
+		rig.Is(t, c.Node(0).WaitHealthy(ctx), nil)
+	})
+}
+
 func TestNoReadOfAHalfRestoredDatabase(t *testing.T) {
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		home, d := rig.Must(openTape(ctx, c.Node(0), &tape{}))(t), &tape{}

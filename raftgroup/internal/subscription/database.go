@@ -23,9 +23,13 @@ func (m *machine) advance(index uint64, last *grouplog.Delivery, results []any) 
 	m.progress.advance(index, last, results)
 }
 
+// mayBeClosed reports whether the program may have closed its database, as it does after an Unsubscribe that timed out.
+// A failure then says nothing about the node's health, and no later subscription would clear it.
+func (m *machine) mayBeClosed() bool { return m.durable != nil && m.sealed.Load() }
+
 // noteDatabaseFailure follows a call that has panicked, or has not stored what it was given.
 func (m *machine) noteDatabaseFailure(err error) {
-	if m.durable != nil {
+	if m.durable != nil && !m.mayBeClosed() {
 		m.recovering = true
 		m.owner.NoteDatabase(m.forStatus(err))
 	}

@@ -226,7 +226,9 @@ func (m *machine) reportSlow() {
 
 // fail unsubscribes: what was sent is settled, as long as this goroutine lives, and not applied.
 func (m *machine) fail(err error, stack []byte) {
-	m.owner.NoteBroken(m.forStatus(err)) // first: who hears of it may subscribe again at once
+	if !m.mayBeClosed() {
+		m.owner.NoteBroken(m.forStatus(err)) // first: who hears of it may subscribe again at once
+	}
 	m.broken = err
 	m.obstacles.failedMake.Store(NeverMakes)
 	if stack != nil {
