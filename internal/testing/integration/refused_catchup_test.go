@@ -216,7 +216,7 @@ func TestPreferredVoterGetsTheLeadAfterItsReplay(t *testing.T) {
 		l.await("the catch-up", func() bool { return l.status(returning).Commits >= missedChanges })
 		l.Stop(leading)
 		modelrig.Is(l.t, l.Start(leading), nil)
-		l.SlowReads(leading, &virtual.Volume{PerByte: 400 * time.Nanosecond})
+		l.SlowReads(leading, &virtual.Volume{PerByte: 600 * time.Nanosecond})
 		stop := l.keepWriting()
 		if time.Sleep(35 * time.Second); l.status(leading).Commits >= missedChanges {
 			l.t.Error("the replay has ended too early")
