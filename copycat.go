@@ -290,8 +290,9 @@ type CopyCat interface {
 	//
 	//   - If a structure would lose its quorum with this node, because other voters are down or stop too, Shutdown has
 	//     just enough votes moved to nodes that stay. It waits up to Config.VoteMoveTimeout for that, beside its other
-	//     waits. If that time ends first, the log names the structures, and you must keep the node's disk. An ordinary
-	//     restart moves no votes.
+	//     waits. If several nodes stop together, it also waits that long for a crashed node whose return would save a
+	//     quorum. If a structure loses its quorum anyway, the log names it, and you must keep the node's disk. An
+	//     ordinary restart moves no votes.
 	//   - If this node leads a structure that is about to get its third voter, Shutdown waits up to five seconds for that voter.
 	//   - If voters are in distant data centers, it takes up to a second to transfer this node's leaderships.
 	//   - If an error channel has unread errors, it waits for them to be read. That takes a second if nobody reads, and
