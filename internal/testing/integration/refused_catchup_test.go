@@ -129,21 +129,29 @@ func (l *refusedLog) awaitWholeCopy(node int) {
 	l.await("a whole copy", func() bool { return m.count.Load() >= acked })
 }
 
-// duringRefusedCatchUp calls test when the returning node has a small part of the 100 MiB that it has missed.
-func duringRefusedCatchUp(t *testing.T, test func(*refusedLog)) {
+// withRefusedLog calls test when the empty structure has three voters.
+func withRefusedLog(t *testing.T, test func(*refusedLog)) {
 	virtual.Run(t, virtual.Options{Nodes: 3}, func(t *testing.T, c *virtual.Cluster) {
 		l := &refusedLog{Cluster: c, t: t, id: copycat.NamedID("orders")}
 		time.Sleep(5 * time.Second)
 		l.writer = modelrig.Must(copycat.SubscribeWith(t.Context(), c.Node(writing), l.id, writeOnly{},
 			copycat.WithAllocation(copycat.WithPreferredDataCenter("dc1"))))(t)
 		l.await("three voters", func() bool { return len(l.status(returning).Voters) == 3 && l.status(leading).Role == "leader" })
-		c.Kill(returning)
+		test(l)
+	})
+}
+
+// duringRefusedCatchUp calls test when the returning node has a small part of the 100 MiB that it has missed.
+func duringRefusedCatchUp(t *testing.T, test func(*refusedLog)) {
+	withRefusedLog(t, func(l *refusedLog) {
+		t := l.t
+		l.Kill(returning)
 		for range missedChanges {
 			l.write(t.Context(), 128<<10)
 		}
 		time.Sleep(3 * time.Second)
-		c.SlowReads(leading, virtual.CloudVolume())
-		c.SlowReads(writing, virtual.CloudVolume())
+		l.SlowReads(leading, virtual.CloudVolume())
+		l.SlowReads(writing, virtual.CloudVolume())
 		l.start(returning)
 		l.await("the first changes", func() bool { return l.status(returning).Commits > 0 })
 		if has, snapshot := l.status(returning).Commits, l.status(leading).Snapshot; has > missedChanges/2 || snapshot > 0 {
@@ -212,15 +220,20 @@ func TestCatchUpOfARefusedLogSurvivesEvents(t *testing.T) {
 
 func TestPreferredVoterGetsTheLeadAfterItsReplay(t *testing.T) {
 	long.Only(t)
-	duringRefusedCatchUp(t, func(l *refusedLog) {
-		l.await("the catch-up", func() bool { return l.status(returning).Commits >= missedChanges })
+	withRefusedLog(t, func(l *refusedLog) {
+		for range 10_000 { // a replay reads only the small changes from the disk
+			l.write(l.t.Context(), 64)
+		}
+		stored := l.acked.Load()
 		l.Stop(leading)
+		l.SlowReads(leading, &virtual.Volume{PerByte: 30 * time.Microsecond})
 		modelrig.Is(l.t, l.Start(leading), nil)
-		l.SlowReads(leading, &virtual.Volume{PerByte: 600 * time.Nanosecond})
 		stop := l.keepWriting()
-		if time.Sleep(35 * time.Second); l.status(leading).Commits >= missedChanges {
+		if time.Sleep(35 * time.Second); l.status(leading).Commits >= stored {
 			l.t.Error("the replay has ended too early")
 		}
+		l.SlowReads(leading, nil)
+		time.Sleep(30 * time.Second) // the leader waits that long after the replay
 		l.await("the preferred leader", func() bool { return l.status(leading).Role == "leader" })
 		if longest := stop(); longest > 500*time.Millisecond {
 			l.t.Errorf("a write took %v", longest)
