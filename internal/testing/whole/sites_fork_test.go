@@ -76,24 +76,25 @@ func (s *sitesRun) bootBeforeLink(site *sitesSite) {
 	s.bringBack(site)
 }
 
-// bootBeforeNames starts the old site while no name resolves across the link. Remembered addresses may still lead
-// across it, so a write may succeed, but only in the promoted site's history.
-func (s *sitesRun) bootBeforeNames(old *sitesSite) {
-	defer s.failNames(old)()
-	defer s.failNames(old.other)()
-	if s.startSite(old); s.stuck {
+// bootBeforeNames starts a site while no name resolves across the link. Remembered addresses may still lead
+// across it, so a write may succeed, but only in the history of the site that was promoted last. That may be either site.
+func (s *sitesRun) bootBeforeNames(site *sitesSite) {
+	defer s.failNames(site)()
+	defer s.failNames(site.other)()
+	if s.startSite(site); s.stuck {
 		return
 	}
-	for name, keys := range s.tryWrites(old) {
-		s.must(sitesOnePrimary, old.other.voters[0], func(ctx context.Context) error {
-			found, err := s.keys(ctx, s.c.Node(old.other.voters[0]), name)
+	winner := s.winner()
+	for name, keys := range s.tryWrites(site) {
+		s.must(sitesOnePrimary, winner.voters[0], func(ctx context.Context) error {
+			found, err := s.keys(ctx, s.c.Node(winner.voters[0]), name)
 			if lost := keys.without(found); err == nil && len(lost) > 0 {
-				s.violated(sitesOnePrimary, "site %s has acknowledged %q in %q, which the promoted site lacks", old.name, lost, name)
+				s.violated(sitesOnePrimary, "site %s has acknowledged %q in %q, which the promoted site lacks", site.name, lost, name)
 			}
 			return err
 		})
 		for key := range keys {
-			old.other.history.add(name, key)
+			winner.history.add(name, key)
 		}
 	}
 }
