@@ -295,6 +295,7 @@ type CopyCat interface {
 	//     ordinary restart moves no votes.
 	//   - If this node leads a structure that is about to get its third voter, Shutdown waits up to five seconds for that voter.
 	//   - If voters are in distant data centers, it takes up to a second to transfer this node's leaderships.
+	//   - If it is pinging a node that does not answer, it waits for that ping to time out.
 	//   - If an error channel has unread errors, it waits for them to be read. That takes a second if nobody reads, and
 	//     some seconds at most.
 	//

@@ -317,17 +317,23 @@ func TestShutdownNamesWhatItHasNotRescued(t *testing.T) {
 }
 
 func TestNegativeVoteMoveTimeoutMovesNoVote(t *testing.T) {
-	runScaled(t, "aaaaaaaa", func(_ int, cfg *copycat.Config) { cfg.VoteMoveTimeout = -1 }, func(s scaled) {
-		exposed, before := s.exposed(0, 1, 2), s.voters()
-		if took := s.stop(time.Second, 3, 4, 5, 6, 7); took > 100*time.Millisecond {
-			s.t.Errorf("a Shutdown took %v", took)
-		}
-		for name, voters := range s.voters() {
-			if !slices.Equal(voters, before[name]) {
-				s.t.Errorf("the voters of %q were %v, and are %v; exposed were %v", name, before[name], voters, exposed)
-			}
-		}
-	})
+	t.Parallel()
+	const prompt, ping = 100 * time.Millisecond, time.Second // a later node may be pinging one that has stopped
+	for gap, limit := range map[time.Duration]time.Duration{0: prompt, time.Second: prompt + ping} {
+		t.Run(gap.String(), func(t *testing.T) {
+			runScaled(t, "aaaaaaaa", func(_ int, cfg *copycat.Config) { cfg.VoteMoveTimeout = -1 }, func(s scaled) {
+				exposed, before := s.exposed(0, 1, 2), s.voters()
+				if took := s.stop(gap, 3, 4, 5, 6, 7); took > limit {
+					s.t.Errorf("a Shutdown took %v", took)
+				}
+				for name, voters := range s.voters() {
+					if !slices.Equal(voters, before[name]) {
+						s.t.Errorf("the voters of %q were %v, and are %v; exposed were %v", name, before[name], voters, exposed)
+					}
+				}
+			})
+		})
+	}
 }
 
 // Tasks that never end use up the other waits. The votes move meanwhile, and not after them.
