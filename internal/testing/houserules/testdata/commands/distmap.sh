@@ -19,7 +19,7 @@ for port in 8001 8002 8003; do await curl -fsS localhost:$port/keys; done
 has() { test "$({{doc $page "consistent=true"}})" = "$1"; }
 await has meow
 curl -fsS localhost:8002/admin/ >/dev/null
-has_row() { curl -fsS localhost:8002/admin/status.json | grep -q "\"id\":\"$(sed -n 's/.*in the row `\([0-9A-Z]*\)`.*/\1/p' "$ROOT/README.md")\""; }
+has_row() { curl -fsS localhost:8002/admin/status.json | grep -q "\"id\":\"$(sed -n 's/.*in the row [^`]*`\([0-9A-Z]*\)`.*/\1/p' "$ROOT/README.md")\""; }
 await has_row
 
 three_voters() { test "$(copycat status distmap-b | grep -c ' 3/3 ')" = 2; }
