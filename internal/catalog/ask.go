@@ -62,7 +62,7 @@ func living(structure id.Structure, rec Record) (Record, error) {
 // before, by its own log. Doing it again changes nothing. ErrUnknown says that
 // there is no such incarnation.
 func (s *Service) Delete(ctx context.Context, structure id.Structure, birth uint64) error {
-	return s.client.markDeleted(ctx, structure, birth, &api.Leases{Ended: s.cfg.Clock.Now()}) // the TTLs are not known
+	return s.markDeleted(ctx, structure, birth, &api.Leases{Ended: s.cfg.Clock.Now()}) // the TTLs are not known
 }
 
 func (cl *client) markDeleted(ctx context.Context, structure id.Structure, birth uint64, leases *api.Leases) error {

@@ -42,14 +42,14 @@ func (s *Service) DeleteRecord(ctx context.Context, rec Record) error {
 		ttl, err := s.cfg.Engine.EndGroup(attempt, structure, rec.Incarnation.Birth, rec.Nodes()...)
 		done()
 		if err == nil {
-			return s.client.markDeleted(ctx, structure, rec.Incarnation.Birth, s.endedLeases(ttl))
+			return s.markDeleted(ctx, structure, rec.Incarnation.Birth, s.endedLeases(ttl))
 		}
 		if s.ctx.Err() != nil {
 			return ErrClosed
 		}
 		// The group may be gone already, and its answer lost with it.
 		short, done := s.tasks.Within(s.ctx, s.cfg.CallTimeout)
-		now, _, lerr := s.client.lookup(short, structure)
+		now, _, lerr := s.lookup(short, structure)
 		done()
 		switch {
 		case lerr == nil && (now.Incarnation.Birth > rec.Incarnation.Birth || (now.Incarnation.Birth == rec.Incarnation.Birth && now.Deleted != 0)):

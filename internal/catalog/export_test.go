@@ -10,7 +10,7 @@ import (
 // Lookup asks a holder of the catalog about a structure: the answer is as old as the
 // holder is behind. The errors are those of Confirm.
 func (s *Service) Lookup(ctx context.Context, structure id.Structure) (Record, error) {
-	rec, _, err := s.client.lookup(ctx, structure)
+	rec, _, err := s.lookup(ctx, structure)
 	if err != nil {
 		return Record{}, err
 	}

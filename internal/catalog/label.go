@@ -60,7 +60,7 @@ func (l Labeled) Check() error {
 // holder that knows labels.
 func (s *Service) SetLabels(ctx context.Context, labels []Labeled) error {
 	for some := range slices.Chunk(labels, labelBatch) {
-		if _, err := s.client.command(ctx, labelCommand(some)); err != nil {
+		if _, err := s.command(ctx, labelCommand(some)); err != nil {
 			return fmt.Errorf("record names: %w", err)
 		}
 	}

@@ -24,7 +24,7 @@ func (s *Service) List(ctx context.Context) ([]Record, error) {
 // as List does, and returns that command's index.
 func (s *Service) ListAsOf(ctx context.Context, index uint64) (out []Record, asOf uint64, _ error) {
 	if index == 0 {
-		now, err := s.client.command(ctx, barrierCommand{})
+		now, err := s.command(ctx, barrierCommand{})
 		if err != nil {
 			return nil, 0, fmt.Errorf("list: %w", err)
 		}
@@ -41,7 +41,7 @@ func (s *Service) ListStale(ctx context.Context) ([]Record, error) {
 
 func (s *Service) listFrom(ctx context.Context, index uint64) (out []Record, asOf uint64, _ error) {
 	for after := []byte(nil); ; {
-		records, last, err := s.client.list(ctx, index, after)
+		records, last, err := s.list(ctx, index, after)
 		if err != nil {
 			return nil, 0, fmt.Errorf("list: %w", err)
 		}

@@ -67,10 +67,10 @@ func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error 
 	defer cancel()
 	genesis, structure := replica.Genesis, replica.Genesis.Group.Structure
 	// This index is a valid basis, because nobody can abandon the token before Prepare.
-	now, err := s.client.command(ctx, barrierCommand{structure})
+	now, err := s.command(ctx, barrierCommand{structure})
 	rec := now.Record
 	if err == nil && !rec.Lives() {
-		rec, err = s.client.orUnrecorded(ctx, structure, rec)
+		rec, err = s.orUnrecorded(ctx, structure, rec)
 	}
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func (s *Service) Adopt(ctx context.Context, replica *raftgroup.Imported) error 
 	if err := replica.Prepare(); err != nil {
 		return err
 	}
-	res, err := s.client.command(ctx, createCommand{
+	res, err := s.command(ctx, createCommand{
 		structure: structure, token: genesis.Token, members: genesis.Members, options: replica.Info.Options,
 		basis: now.Index, strict: true, after: rec.Incarnation.Birth,
 	})
@@ -141,7 +141,7 @@ func (s *Service) undoAdoption(ctx context.Context, genesis api.Genesis) error {
 func (s *Service) Locate(ctx context.Context, structure id.Structure) (Record, error) {
 	rec, err := s.Record(ctx, structure)
 	if err == nil && !rec.Lives() {
-		rec, err = s.client.orUnrecorded(ctx, structure, rec)
+		rec, err = s.orUnrecorded(ctx, structure, rec)
 	}
 	if err != nil {
 		return Record{}, err

@@ -243,7 +243,7 @@ func TestSweep(t *testing.T) {
 			})
 		}
 		commit := func(c command) Result {
-			res, err := s.client.command(t.Context(), c)
+			res, err := s.command(t.Context(), c)
 			if err != nil {
 				t.Fatal(err)
 			}

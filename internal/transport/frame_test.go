@@ -76,7 +76,7 @@ func TestSizesAreNotBelieved(t *testing.T) {
 	for _, come := range []int{0, 100, 3 << 20, size - 1} {
 		wire := &thrifty{left: come}
 		f := frameReader{r: bufio.NewReaderSize(wire, 16), max: 64 << 20}
-		if _, err := f.body(size, frameResponse, false); !errors.Is(err, io.ErrUnexpectedEOF) && !(come == 0 && err == io.EOF) {
+		if _, err := f.body(size, frameResponse, false); !errors.Is(err, io.ErrUnexpectedEOF) && (come != 0 || err != io.EOF) {
 			t.Fatal(err)
 		}
 		if wire.ahead > keepScratch {

@@ -51,7 +51,7 @@ func TestGrantInsideASnapshot(t *testing.T) {
 	ctx, cc := t.Context(), copycattest.StartCluster(t, 1, func(c *copycat.Config) { c.SnapshotEntries = 50 }).Nodes[0]
 	fast := rig.Must(Open(ctx, cc, base.Config{Format: formatOf(base.Lock), Name: "l", SessionTTL: time.Minute}))(t)
 	slow := rig.Must(Open(ctx, cc, base.Config{Format: formatOf(base.Lock), Name: "l", SessionTTL: time.Minute}))(t)
-	rig.Must(slow.Handle.Session(ctx))(t)
+	rig.Must(slow.Session(ctx))(t)
 	holder := rig.Must(fast.Acquire(ctx, Request{}))(t)
 	advance := func(entries int) {
 		for range entries {
@@ -60,10 +60,10 @@ func TestGrantInsideASnapshot(t *testing.T) {
 	}
 	var wait func() (Owned, error)
 	var queued []Claim
-	rig.Is(t, slow.Handle.Exclusive(func() { // stalls its subscription
+	rig.Is(t, slow.Exclusive(func() { // stalls its subscription
 		advance(100)
 		wait = rig.Go(func() (Owned, error) { return slow.Acquire(ctx, Request{}) })
-		rig.Is(t, fast.Handle.Wait(ctx, func() bool { queued = fast.machine.first(2); return len(queued) == 2 }), nil)
+		rig.Is(t, fast.Wait(ctx, func() bool { queued = fast.machine.first(2); return len(queued) == 2 }), nil)
 		const logTail = 1024
 		compacted := fast.Handle.Subscription().Position().Index() + logTail
 		rig.Eventually(t, func() bool {
