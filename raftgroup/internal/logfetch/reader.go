@@ -40,6 +40,17 @@ type Reader struct {
 // NewReader returns a reader without pieces. A reader needs no closing, since the pool releases its pieces.
 func NewReader(pool *Pool, log Log) Reader { return Reader{pool: pool, log: log} }
 
+// IsIdle reports whether the reader has no piece. Only then can a new reader replace it: the step that a fetch wakes
+// would not find the entries, and would fetch them again.
+func (r *Reader) IsIdle() bool {
+	if len(r.pieces) == 0 {
+		return true
+	}
+	r.pool.mu.Lock()
+	defer r.pool.mu.Unlock()
+	return !slices.ContainsFunc(r.pieces, func(x *piece) bool { return x.stage != released })
+}
+
 // Read returns the first entries of a request, up to maxBytes but at least one. It returns none if they must be
 // fetched. Any member's piece may serve the request, because Raft does not say for which follower it reads.
 func (r *Reader) Read(req Request, maxBytes uint64) ([]*raftpb.Entry, error) {

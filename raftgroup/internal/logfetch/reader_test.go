@@ -40,6 +40,19 @@ func TestReadBesideAFetchedPiece(t *testing.T) {
 	}
 }
 
+func TestReaderIsBusyUntilItsPieceIsRead(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, 0)
+	g := r.replica()
+	equal(t, "idle at first", g.IsIdle(), true)
+	g.Prepare(from(5, 2))
+	equal(t, "idle during the fetch", g.IsIdle(), false)
+	r.runAll()
+	equal(t, "idle after the fetch", g.IsIdle(), false)
+	g.read(from(5, 2), PieceBytes)
+	equal(t, "idle after the read", g.IsIdle(), true)
+}
+
 func TestOnlyPrepareStartsAFetchAndOnlyOne(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, 0)

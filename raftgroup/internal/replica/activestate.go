@@ -31,9 +31,9 @@ type activeState struct {
 	prompts       standingPrompts
 	replacement   replacement
 	earlyCampaign earlyCampaign
+	fetched       logfetch.Reader
 
 	// A quiesced replica does not miss the rest.
-	fetched         logfetch.Reader
 	hinted          commithint.Follower
 	guard           history.Guard
 	reclaim         reclaimer
@@ -62,7 +62,7 @@ func (a *activeState) isSettled() bool {
 // and the snapshots that the replica's record names.
 func (a *activeState) isRestorable(lead id.Replica, term uint64, named [2]snapshot.Ref) bool {
 	return a.isSettled() && a.reads.isIdle() && a.senders.isIdle() && a.relay.IsIdle() && a.prompts.isIdle() && a.replacement.isIdle() &&
-		a.earlyCampaign.isRestorable(lead, term) && a.snaps.IsRestorable(named)
+		a.fetched.IsIdle() && a.earlyCampaign.isRestorable(lead, term) && a.snaps.IsRestorable(named)
 }
 
 // leaderState is the part of a replica's state that only a leader needs: who becomes

@@ -50,9 +50,13 @@ func (l watchedReads) Entries(group, lo, hi, maxBytes uint64) ([]*raftpb.Entry, 
 func newDiskScene(t *testing.T, l layout) *diskScene {
 	t.Helper()
 	s := new(diskScene)
+	tune := l.tune
 	l.tune = func(c *hostenv.Config) {
 		if log, ok := c.Log.(*wal.Log); ok {
 			c.Log = watchedReads{log, s}
+		}
+		if tune != nil {
+			tune(c)
 		}
 	}
 	s.scene = newScene(t, l)
@@ -149,6 +153,29 @@ func TestProbeFetchesOnlyWhatItCarries(t *testing.T) {
 		t.Errorf("%d entries were fetched for a probe that has room for one", read)
 	}
 	s.releaseFetches()
+}
+
+// The leader has quiesced without node 3. That node's answer to an old heartbeat does not wake the leader, but Raft probes again.
+func TestQuiescedLeaderFetchesAProbeOnce(t *testing.T) {
+	t.Parallel()
+	s := newDiskScene(t, layout{sites: "aaa", tune: func(c *hostenv.Config) { c.ElectionTicks, c.QuietAfter = 0, 5*time.Second }})
+	s.isolate(3)
+	s.unlisted = 3
+	s.write(1, "missed")
+	s.node(1).host.PeerDown(s.node(3).id)
+	s.await(30*time.Second, "quiescence", func() bool {
+		s.expect(1, "first missed")
+		s.expect(2, "first missed")
+		return s.status(1).Quiet
+	})
+	s.pass(2 * time.Second)
+	s.dropCaches()
+	s.fetches = 0
+	probes := s.watch(link{from: 1, to: 3}, raftpb.MsgApp)
+	s.forge(s.node(1), &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: new(uint64(3)), Term: new(s.status(1).Term)})
+	if s.fetches != 1 || probes.messages == 0 {
+		t.Errorf("%d fetches have led to %d appends", s.fetches, probes.messages)
+	}
 }
 
 func TestBacklogIsFetched(t *testing.T) {
