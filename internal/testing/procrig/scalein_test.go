@@ -68,7 +68,10 @@ func TestReleaseBesideAScaleIn(t *testing.T) {
 				r.Wait(2*time.Minute, "the older node leads", func() (bool, string) { return r.Leader(s) == kept, "another one does" })
 			}
 			healed, began := r.Fault("nodes %v stop", numbers(stopping)), time.Now()
-			r.Terminate(stopping...)
+			// The first leader stops last. If it acted on its signal before the other node, it would leave the
+			// quorum intact and move nothing, and the older node could win the election.
+			r.Terminate(stopping[1])
+			r.Terminate(stopping[0])
 			namesIt := func(line string) bool {
 				return strings.Contains(line, "keep this node's disk") && strings.Contains(line, s.ID)
 			}
