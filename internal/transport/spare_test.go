@@ -1,10 +1,13 @@
 package transport
 
 import (
+	"bytes"
+	"log/slog"
 	"net"
 	"strconv"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -214,6 +217,37 @@ func TestSoundSpareCostsNoDial(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		if n := dials.Load(); n != 0 {
 			m.Errorf("%d dials", n)
+		}
+	})
+}
+
+// A dialer drops the handshake of a spare when a message needs a connection first.
+func TestAbandonedHandshakeIsNoRefusal(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := memCluster(t, newMemNetwork())
+		var log bytes.Buffer
+		listening, dialing := c.config(1, newRecorder()), c.config(2, newRecorder())
+		listening.Key, dialing.Key = oldKey, oldKey
+		listening.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		listener := c.start(listening)
+		me, err := c.start(dialing).dialer(purposeMessages)
+		if err != nil {
+			t.Fatal(err)
+		}
+		raw := rawDial(t, listener, c.network(nodeID(2)))
+		conn, err := me.startTLS(t.Context(), raw, listener.Addr().String(), nodeID(1), readBuffer)
+		if err != nil {
+			t.Fatal(err)
+		}
+		h := hello{cluster: clusterID(1), from: nodeID(2), target: nodeID(1), incarnation: 1, purpose: purposeMessages, keyed: true}
+		if r, err := exchange(conn, appendRecord(nil, recordHello, h.append(nil))); err != nil || r.kind != recordChallenge {
+			t.Fatalf("the answer is a record of kind %d: %v", r.kind, err)
+		}
+		closeQuietly(raw)
+		synctest.Wait()
+		if refused := listener.Stats().Refused; refused > 0 || log.Len() > 0 {
+			t.Errorf("the listener counts %d refusals, and has logged %q", refused, &log)
 		}
 	})
 }
