@@ -341,8 +341,9 @@ func (c *contacts) pick(n int) int {
 	return c.random.IntN(n)
 }
 
-// jitter spreads d by a quarter either way.
+// jitter spreads d by a quarter either way. It returns zero for a negative d.
 func (c *contacts) jitter(d time.Duration) time.Duration {
+	d = max(d, 0)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return d*3/4 + time.Duration(c.random.Int64N(int64(d/2)+1))

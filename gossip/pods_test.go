@@ -2,6 +2,8 @@ package gossip
 
 import (
 	"errors"
+	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"testing"
@@ -223,4 +225,31 @@ func TestRequestOfANodeThatIsNotKnownYetIsAnswered(t *testing.T) {
 			p.t.Errorf("%d dials, not one answer and one request", dials)
 		}
 	})
+}
+
+// It runs in real time, because only a real timer fires after its deadline.
+func TestPodLeavesBesideASilentVoter(t *testing.T) {
+	t.Parallel()
+	c := testConfig(1)
+	c.Cluster, c.NonVoting = testCluster(1), true
+	pod := start(t, c)
+	silent, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = silent.Close() })
+	if err := pod.leaveThrough([]netip.AddrPort{silent.Addr().(*net.TCPAddr).AddrPort()}); !errors.Is(err, errNoVoterAnswers) {
+		t.Errorf("the error is %v", err)
+	}
+}
+
+func TestJitterOfATimeThatHasPassedIsZero(t *testing.T) {
+	t.Parallel()
+	g := newGossip(testConfig(0))
+	defer g.cancel()
+	for _, d := range []time.Duration{0, -time.Nanosecond, -time.Hour} {
+		if got := g.contacts.jitter(d); got != 0 {
+			t.Errorf("%v becomes %v", d, got)
+		}
+	}
 }
