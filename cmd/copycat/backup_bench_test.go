@@ -46,9 +46,6 @@ func BenchmarkBackup(b *testing.B) {
 		b.Run(shape, func(b *testing.B) {
 			nodes := copycattest.StartCluster(b, 3, func(c *copycat.Config) {
 				c.Logger, c.SnapshotBytes = nil, 1<<40
-				if c.DataCenter == "dc2" && shape == "snapshot" {
-					c.SnapshotEntries = 1
-				}
 			}).Nodes
 			fillNoise(b, nodes[1], shape == "snapshot")
 			load, err := nodes[0].Subscribe(copycat.NamedID("load"), stateless{})
@@ -101,18 +98,10 @@ func fillNoise(b *testing.B, cc copycat.CopyCat, asSnapshot bool) {
 		noError(b, err)
 	}
 	if asSnapshot {
-		snapshot := func() uint64 {
-			all := cc.Status().Structures
-			return all[slices.IndexFunc(all, func(s copycat.StructureStatus) bool { return s.ID == *id })].Snapshot
-		}
-		for _, size := range []int64{0, *backupMiB << 20} { // the initial state must be small
-			machine.size.Store(size)
-			before := snapshot()
-			propose()
-			for tick := time.Tick(50 * time.Millisecond); snapshot() == before; {
-				<-tick
-			}
-		}
+		propose() // the initial state, which must be small, has been captured when this returns
+		machine.size.Store(*backupMiB << 20)
+		propose()
+		noError(b, copycat.TakeSnapshot(ctx, cc, id))
 	} else {
 		for range 4 * *backupMiB {
 			propose()
