@@ -257,6 +257,9 @@ func (s *Subscription) Err() error { return s.sub.Err() }
 // failed. It also waits for a snapshot that is due, or that this node has just produced. If ctx ends first, Unsubscribe
 // returns the error of ctx, and the subscription still ends once that work is done.
 //
+// Without a quorum, it does not wait for a change whose Propose has returned ErrOutcomeUnknown. That change may still
+// commit later. It does wait for the changes of Send, and for calls of Propose that have not returned.
+//
 // If the subscription has a TTL or its state machine sees sessions, Unsubscribe also waits until the end of the session
 // has committed. Without a quorum it stops waiting for that after five seconds, and returns nil.
 //

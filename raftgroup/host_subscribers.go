@@ -170,14 +170,13 @@ func (ss *subscribers) disowned(s id.Structure, sessions []uint64) []uint64 {
 	return slices.DeleteFunc(slices.Clone(sessions), func(session uint64) bool { return used[session] })
 }
 
-// expireWaiting gives up proposals that are past their deadline and whose subscriptions wait
+// expireWaiting gives up proposals that are overdue or abandoned, and whose subscriptions wait
 // for a replica, and the calls of those that require a quorum: there is no group whose step would.
 func (ss *subscribers) expireWaiting() {
 	for _, s := range ss.waitingWhere(func(s *replica.Session) bool { return true }) {
 		now := ss.host.env.Clock.Now()
-		if s.NoteNoReplica(now); s.Config().ProposalTimeout > 0 {
-			s.Proposals().ExpireWithoutGroup(now)
-		}
+		s.NoteNoReplica(now)
+		s.Proposals().ExpireWithoutGroup(now)
 	}
 }
 

@@ -38,6 +38,13 @@ func (s *Signal) Set(lost bool) {
 	s.waiters = nil
 }
 
+// IsLost returns the value of the last Set.
+func (s *Signal) IsLost() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.lost
+}
+
 // Guard returns a context that also ends, with the error ErrLost, as soon as the quorum is lost. An unmarked
 // context is returned as it is. The caller must call stop.
 func (s *Signal) Guard(ctx context.Context) (_ context.Context, stop context.CancelFunc) {

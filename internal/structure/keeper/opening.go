@@ -10,6 +10,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/fault/ending"
+	"github.com/copycat-replication/copycat/internal/fault/quorum"
 	"github.com/copycat-replication/copycat/internal/structure/channels"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -190,6 +191,8 @@ func (o *Opening) awaitStopped(ctx context.Context) {
 
 // unsubscribe ends all subscriptions. It waits for the state machines until ctx ends, because the next ones may
 // use the same database. The program may have stopped reading its channels, so those are abandoned after a while.
+// A ready-made structure has no database, and may be retrying a write whose caller was told that the outcome is
+// unknown. After that while, it is waited for only as long as it has a quorum.
 func (o *Opening) unsubscribe(ctx context.Context) (err error) {
 	expired, cancel := context.WithCancel(ctx)
 	cancel()
@@ -199,13 +202,22 @@ func (o *Opening) unsubscribe(ctx context.Context) (err error) {
 	brief, cancel := context.WithTimeout(ctx, closePatience)
 	defer cancel()
 	for _, m := range o.members {
-		if m.machine == nil && m.sub.Unsubscribe(brief) != nil {
-			m.sub.Abandon()
+		rest := ctx
+		switch machine := m.machine.(type) {
+		case nil:
+			if m.sub.Unsubscribe(brief) != nil {
+				m.sub.Abandon()
+			}
+		case *channels.Copy:
+			if m.sub.Unsubscribe(brief) != nil {
+				machine.Abandon(m.sub)
+			}
+		case ReadyMade:
+			if m.sub.Unsubscribe(brief) != nil {
+				rest = quorum.Require(ctx)
+			}
 		}
-		if local, confirms := m.machine.(*channels.Copy); confirms && m.sub.Unsubscribe(brief) != nil {
-			local.Abandon(m.sub)
-		}
-		err = errors.Join(err, m.sub.Unsubscribe(ctx))
+		err = errors.Join(err, m.sub.Unsubscribe(rest))
 	}
 	return err
 }

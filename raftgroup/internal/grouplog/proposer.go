@@ -152,6 +152,16 @@ func (p *Proposer) HasWaiter() bool {
 	return false
 }
 
+// All reports whether selected is true of each of them.
+func (p *Proposer) All(selected func(*Proposal) bool) bool {
+	for i := range p.window {
+		if !selected(&p.window[i].Proposal) {
+			return false
+		}
+	}
+	return true
+}
+
 // InFlight tells how many of them were sent, in this attempt or an earlier one.
 func (p *Proposer) InFlight() int { return p.everSent }
 

@@ -357,10 +357,10 @@ func (ss *sessions) tickSessions(g *Replica) {
 	g.ending.retryClosing(g)
 }
 
-// checkDrained lets a subscription whose propose channel was closed finish:
-// all it sent is settled, so its last commit is at or before the apply cursor.
+// checkDrained lets an unsubscribed subscription finish. All that it waits for is settled,
+// so its last commit is at or before the apply cursor.
 func (ss *sessions) checkDrained(g *Replica, sub *Session) {
-	if !sub.port.Draining() || sub.finished || sub.prop.Unsettled() > 0 || ss.keepsAsMaker(g, sub) {
+	if sub.finished || !sub.port.IsDrained() || ss.keepsAsMaker(g, sub) {
 		return
 	}
 	sub.finished = true

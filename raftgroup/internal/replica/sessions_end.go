@@ -178,6 +178,9 @@ func (ss *sessions) keepsAsMaker(g *Replica, sub *Session) bool {
 	if !g.isRunning() || g.state.Deleted || sub.prop.Session == 0 || sub.port.FailedMake() == subscription.NeverMakes {
 		return false
 	}
+	if g.noQuorum {
+		return false // its snapshot could not be announced
+	}
 	if sub.voter.IsOutvoted() || g.state.Digests.IsTied(sub.prop.Session) {
 		return false // its snapshot would not be adopted, and the repair begins with its end
 	}

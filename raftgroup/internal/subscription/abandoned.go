@@ -80,6 +80,16 @@ func isAbandoned(p *grouplog.Proposal) bool {
 	return waits && r.abandoned.Load()
 }
 
+// windowDelaysEnd reports whether an unsubscribed subscription has to wait for the outcomes in its window. Without
+// a quorum it does not wait for abandoned proposals: their callers know that the outcome is unknown, and the log may
+// never decide it.
+func (ps *Proposals) windowDelaysEnd() bool {
+	if ps.prop.Unsettled() == 0 {
+		return false
+	}
+	return !ps.quorum.IsLost() || !ps.prop.All(isAbandoned)
+}
+
 // AbandonSession makes reads wait for SessionReplaced. The replica has stopped and reports unknown outcomes
 // for proposals that can commit until their session is closed.
 func (p Port) AbandonSession() {

@@ -24,6 +24,7 @@ type link struct {
 	obstacles obstacles
 	evidence  stateEvidence
 	endSignal ending.Signal
+	quorum    quorumWatch
 
 	group   atomic.Pointer[Source]         // nil until a replica is here; written under Proposals.mu
 	gate    atomic.Pointer[readdelay.Gate] // of its replica, or its last; nil without a read delay

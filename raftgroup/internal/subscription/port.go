@@ -88,3 +88,6 @@ func (p Port) Draining() bool {
 	proposals, sealed := p.Inbox()
 	return sealed && proposals == 0
 }
+
+// IsDrained reports whether it is draining, and no proposal is left to wait for.
+func (p Port) IsDrained() bool { return p.Draining() && !p.s.proposals.windowDelaysEnd() }

@@ -33,7 +33,7 @@ type Proposals struct {
 	spare        []grouplog.Proposal // an inbox that was worked off, for its room
 	gathering    gathering
 	gone         bool // off its group for good: no group may take it on any more
-	unsettled    bool // while it has no group: the fate of some proposals in its window is open
+	unsettled    bool // while it has no group: the last result of windowDelaysEnd
 	hasAbandoned bool // a caller has given up since the last takeInbox
 
 	// Owned by the group's step; while there is no group, guarded by mu.

@@ -21,23 +21,27 @@ func (ps *Proposals) detach() bool {
 		return false
 	}
 	ps.group.Store(nil)
-	ps.unsettled = ps.prop.Unsettled() > 0
+	ps.unsettled = ps.windowDelaysEnd()
 	ps.drainWithoutGroupLocked()
 	ps.delivery.notify()
 	return true
 }
 
-// ExpireWithoutGroup gives up overdue proposals while there is no replica. While it holds mu, no group takes it on.
+// ExpireWithoutGroup gives up overdue and abandoned proposals while there is no replica. While it holds mu, no group takes it on.
 func (ps *Proposals) ExpireWithoutGroup(now time.Time) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	if ps.gone || ps.source() != nil || len(ps.inbox) == 0 && !ps.unsettled {
+	if ps.gone || ps.source() != nil || len(ps.inbox)+ps.prop.Unsettled() == 0 {
 		return
 	}
 	ps.addToWindow(ps.inbox, now)
 	ps.inbox = ps.inbox[:0]
 	ps.prop.Expire(now, ps.settle) // settle takes mu only for a replica's cause
-	ps.unsettled = ps.prop.Unsettled() > 0
+	if ps.hasAbandoned {
+		ps.hasAbandoned = false
+		ps.prop.Withdraw(isAbandoned, ps.settle)
+	}
+	ps.unsettled = ps.windowDelaysEnd()
 	ps.drainWithoutGroupLocked()
 }
 

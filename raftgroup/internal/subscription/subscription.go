@@ -29,7 +29,6 @@ type Subscription struct {
 	delivery  delivery
 	machine   *machineParts // nil: the user serves channels
 
-	quorum         quorumWatch
 	groupLevel     atomic.Uint32 // the feature level that the group is known to have
 	loggedLevel    atomic.Uint32 // the highest one whose raise this subscription has logged
 	unwatchKeyring func()        // nil without a keyring

@@ -9,13 +9,23 @@ import (
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
 	s.proposals.Flush(ctx)
 	s.proposals.seal()
-	select {
-	case <-s.commitsClosed:
-		s.awaitClosed(ctx)
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("structure %s: unsubscribe: %w", s.cfg.Structure, ctx.Err())
+	if err := awaitClose(ctx, s.commitsClosed); err != nil {
+		return fmt.Errorf("structure %s: unsubscribe: %w", s.cfg.Structure, err)
 	}
+	s.awaitClosed(ctx)
+	return nil
+}
+
+// awaitClose waits until done is closed. It returns the error of ctx only if done is still open.
+func awaitClose(ctx context.Context, done <-chan struct{}) error {
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+	if isClosed(done) {
+		return nil
+	}
+	return ctx.Err()
 }
 
 // leaveGroup takes the subscription off its group and the host. Proposals that are
