@@ -51,7 +51,7 @@ type TypedMachine[S, C, R any] struct {
 	// an `any`, a time in a named zone with summer time, and two pointers, maps or slices that share memory.
 	//
 	// A type with its own methods for JSON or text must come back with equal fields, also unexported ones, unless its
-	// method Equal or Cmp finds the two values equal. A time in the Local zone is accepted, and restored with a fixed offset.
+	// method Equal or Cmp finds the two values equal. A time in the Local zone is accepted, and restored in UTC or a fixed zone.
 	StateCodec Codec[S]
 	// ChangeCodec is DefaultCodec by default. A copy skips a change that it cannot decode: see DiscardUnknown.
 	ChangeCodec Codec[C]
@@ -175,8 +175,11 @@ func DefaultCodec[T any]() Codec[T] {
 // value if an exported field, or one that the methods write, comes back as zero. JSON calls no encoding method with a pointer
 // receiver on the values of a map, so store pointers there.
 //
-// A time comes back with its instant and offset, in UTC or a fixed zone, and never in the host's Local zone. An `any` comes
-// back as JSON's own types, such as float64 for a number, an empty map with omitempty as nil, an unset json.RawMessage as null,
+// A time comes back with its instant and offset, in UTC or a fixed zone, and never in the host's Local zone. If a type's own
+// methods write no offset, as with a Unix time, it comes back in UTC. Such methods must not use Local or parse a zone's
+// abbreviation, such as "CET", because each host would read another time.
+//
+// An `any` comes back as JSON's own types, such as float64 for a number, an empty map with omitempty as nil, an unset json.RawMessage as null,
 // and two pointers to one object as two objects. A state must not need such conversions: see TypedMachine.StateCodec.
 type JSONCodec[T any] struct{}
 

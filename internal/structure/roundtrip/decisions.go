@@ -12,6 +12,8 @@ package roundtrip
 //     same reason they may leave out an unexported field there, which is usually a cache. In a state they may do neither.
 //   - A time in the Local zone is accepted in a state, although it is restored with a fixed offset. time.Unix returns
 //     such times, and most programs use only their instants. The digest shows a program that depends on the zone.
+//   - A type's own method that parses a zone's abbreviation, or that names Local, reads another instant or offset on
+//     each host. Its result has a fixed zone, but no later step can tell what another host would have read.
 //   - An unset time that a type's own methods parse in the Local zone is refused in a state. IsZero would be false after a restore.
 //   - The digest is not a hash of the JSON, which differs between equal copies: see Digest.
 //   - A map tagged json:"-" is restored as nil, even if Initial makes it. Programs rebuild such an index when they find

@@ -24,7 +24,7 @@ type typeInfo struct {
 	names   []uint64              // the digests of those names
 
 	// These describe the type and all that it leads to.
-	holdsTime, holdsInterface, holdsMap bool
+	holdsTime, holdsOwnLayout, holdsInterface, holdsMap bool
 
 	holdsReference bool          // that Clone would follow
 	zeroDigest     func() uint64 // of the JSON of the zero value
@@ -39,6 +39,7 @@ func describe(t reflect.Type) *typeInfo {
 	info := &typeInfo{
 		encodes: marshals(t), encodesByValue: isMarshaler(t), decodes: unmarshals(t), isTime: isTime(t),
 		holdsTime: holds(t, mayDecodeTime), holdsInterface: holds(t, isInterface), holdsMap: holds(t, isMap),
+		holdsOwnLayout: holds(t, mayHaveOwnLayout),
 		holdsReference: holdsReference(t),
 		zeroDigest:     sync.OnceValue(func() uint64 { return digestOwnJSON(reflect.New(t).Elem()) }),
 	}
