@@ -50,6 +50,9 @@ func TestOldHandleOfAMapErasesNoField(t *testing.T) {
 		}{
 			"Get and Put": {true, afterGet(func(tx *txn, a oldAccount) error { return tx.Put("amy", oldAccount{a.Balance + 1}) })},
 			"a move":      {true, afterGet(func(tx *txn, a oldAccount) error { return errors.Join(tx.Delete("amy"), tx.Put("bob", a)) })},
+			"a move with an edit": {true, afterGet(func(tx *txn, a oldAccount) error {
+				return errors.Join(tx.Delete("amy"), tx.Put("bob", oldAccount{a.Balance + 1}))
+			})},
 			"Range and Put": {true, func(m *kv.Map[oldAccount], _ uint64) error {
 				return m.Txn(ctx, func(tx *txn) error {
 					for e, err := range tx.Range(kv.Prefix("a")) {
@@ -68,22 +71,24 @@ func TestOldHandleOfAMapErasesNoField(t *testing.T) {
 				return rig.Err(m.Batch().Put("amy", oldAccount{}).Require("amy", revision).Commit(ctx))
 			}},
 			"a put of another key": {false, afterGet(func(tx *txn, a oldAccount) error { return tx.Put("bob", a) })},
-			"a deletion":           {false, afterGet(func(tx *txn, _ oldAccount) error { return errors.Join(tx.Delete("amy"), tx.Put("bob", oldAccount{3})) })},
+			"a deletion":           {false, afterGet(func(tx *txn, _ oldAccount) error { return tx.Delete("amy") })},
 			"a put without a read": {false, func(m *kv.Map[oldAccount], _ uint64) error {
 				return m.Txn(ctx, func(tx *txn) error { return tx.Put("amy", oldAccount{}) })
 			}},
 			"Put": {false, func(m *kv.Map[oldAccount], _ uint64) error { return rig.Err(m.Put(ctx, "amy", oldAccount{})) }},
 		} {
-			const frozen = `{"Balance":10,"Frozen":true}`
 			store := func(data string) uint64 { return rig.Must(raw.Put(ctx, "amy", data))(t).Revision }
-			if err := w.write(older, store(frozen)); w.rewrites {
-				expectFrozenKept(t, name, err)
-				rig.Equal(t, rig.Must(raw.Get(ctx, "amy"))(t).Value, frozen)
-			} else if err != nil {
-				t.Errorf("%s returns %v", name, err)
+			for _, field := range []string{"true", "false", "0", `""`, "[]", "{}"} { // a zero may be behind a pointer
+				stored := `{"Balance":10,"Frozen":` + field + `}`
+				if err := w.write(older, store(stored)); w.rewrites {
+					expectFrozenKept(t, name+" on "+stored, err)
+					rig.Equal(t, rig.Must(raw.Get(ctx, "amy"))(t).Value, stored)
+				} else if err != nil {
+					t.Errorf("%s returns %v", name, err)
+				}
+				rig.Is(t, w.write(discarding, store(stored)), nil)
 			}
-			rig.Is(t, w.write(discarding, store(frozen)), nil)
-			for _, harmless := range []string{`{"Balance":10,"Frozen":false}`, `{"Balance":"ten","Frozen":true}`, `{"Frozen":tr`, ""} {
+			for _, harmless := range []string{`{"Balance":10,"Frozen":null}`, `{"Balance":"ten","Frozen":true}`, `{"Frozen":tr`, ""} {
 				if err := w.write(older, store(harmless)); err != nil {
 					t.Errorf("%s on %s returns %v", name, harmless, err)
 				}

@@ -29,11 +29,11 @@ func WithCodec[T any](codec copycat.Codec[T]) Option { return func(o *options) {
 
 // WithDiscardUnknown lets this handle erase the JSON fields that T lacks. Use it to remove a field on purpose.
 //
-// Without it, a put fails with structures.ErrUnknownField if the key's value has such a field that is not zero or empty,
+// Without it, a put fails with structures.ErrUnknownField if the key's value has such a field that is not null,
 // and the put depends on that value: in [Map.CompareAndSwap], in a batch that requires the key's revision, or in a
-// transaction that has read the key. So does moving the value unchanged to another key. Reads, deletions and
-// unconditional puts are never refused. Fields are not checked with another codec, or inside a type that has
-// its own JSON methods.
+// transaction that has read the key. Such a batch or transaction also fails if it deletes the key and puts another, which
+// may move the value. Reads, other deletions and unconditional puts are never refused. Fields are not checked with
+// another codec, or inside a type that has its own JSON methods.
 func WithDiscardUnknown() Option { return func(o *options) { o.DiscardUnknown = true } }
 
 // WithMaxValueBytes sets the largest encoded value that this handle may write, in place of structures.MaxValueBytes.

@@ -78,7 +78,8 @@ func WithCodec[T any](codec copycat.Codec[T]) Option { return func(o *options) {
 
 // WithDiscardUnknown lets this handle erase the JSON fields that T lacks. Use it to remove a field on purpose. Without it,
 // a put under [IfRevision] or [Batch.Require] fails with structures.ErrUnknownField if the key's value has such a field
-// that is not zero or empty. If T has fields, such a put therefore first reads the value from the nearest copy.
+// that is not null. So does a batch that requires and deletes the key, and puts another. If T has fields, such a write
+// therefore first reads the value from the nearest copy.
 func WithDiscardUnknown() Option { return func(o *options) { o.DiscardUnknown = true } }
 
 func newOptions(opts []Option) (options, error) {

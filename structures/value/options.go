@@ -29,5 +29,5 @@ func WithMaxValueBytes(n int) Option { return func(o *options) { o.Limit.Choose(
 func WithCodec[T any](codec copycat.Codec[T]) Option { return func(o *options) { o.SetCodec(codec) } }
 
 // WithDiscardUnknown lets this handle erase the JSON fields that T lacks. Use it to remove a field on purpose. Without it,
-// [Value.CompareAndSwap] fails with structures.ErrUnknownField if the value has such a field that is not zero or empty.
+// [Value.CompareAndSwap] fails with structures.ErrUnknownField if the value has such a field that is not null.
 func WithDiscardUnknown() Option { return func(o *options) { o.DiscardUnknown = true } }

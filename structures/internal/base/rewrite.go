@@ -1,7 +1,6 @@
 package base
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -27,13 +26,14 @@ func (v Values[T]) Guarding(cfg Config) Values[T] {
 // ChecksRewrites reports whether CheckRewrite can fail. If not, the caller need not fetch the stored value.
 func (v Values[T]) ChecksRewrites() bool { return v.shape != nil }
 
-// CheckRewrite returns structures.ErrUnknownField if decoding a stored value drops a field that is not zero.
+// CheckRewrite returns structures.ErrUnknownField if decoding a stored value drops a field that is not null. Even a zero
+// counts, because it may be behind a pointer.
 // A value that cannot be decoded may be replaced, because the program has not read it.
 func (v Values[T]) CheckRewrite(stored []byte) error {
 	if !v.ChecksRewrites() || !json.Valid(stored) {
 		return nil
 	}
-	field, found := v.shape.Unknown(stored, roundtrip.SetInChange)
+	field, found := v.shape.Unknown(stored, roundtrip.NotNull)
 	if !found || !v.decodes(stored) {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (v Values[T]) decodes(stored []byte) bool {
 }
 
 // CheckRewrites is CheckRewrite for the writes of one command. read returns a key's stored value if the command
-// requires that to be unchanged, and otherwise nil. A deletion counts if the command puts the value under another key.
+// requires that to be unchanged, and otherwise nil. A deletion counts if the command also puts, because it may move the value.
 func (v Values[T]) CheckRewrites(writes []*kvpb.Write, read func(key []byte) ([]byte, error)) error {
 	isPut := func(w *kvpb.Write) bool { return w.Type == kvpb.Write_PUT }
 	if !v.ChecksRewrites() || !slices.ContainsFunc(writes, isPut) {
@@ -64,16 +64,9 @@ func (v Values[T]) CheckRewrites(writes []*kvpb.Write, read func(key []byte) ([]
 		if stored == nil {
 			continue
 		}
-		if err := v.CheckRewrite(stored); err != nil && (isPut(w) || v.isMoved(stored, writes)) {
+		if err := v.CheckRewrite(stored); err != nil {
 			return fmt.Errorf("key %q: %w", w.Key, err)
 		}
 	}
 	return nil
-}
-
-// isMoved reports whether one of the writes stores what this handle reads of a value.
-func (v Values[T]) isMoved(stored []byte, writes []*kvpb.Write) bool {
-	value, _ := v.Decode(stored) // CheckRewrite has decoded it
-	known, err := v.codec.Encode(value)
-	return err == nil && slices.ContainsFunc(writes, func(w *kvpb.Write) bool { return bytes.Equal(w.Value, known) })
 }
