@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -38,17 +39,15 @@ func (n *Node) userKeyAdvice() string {
 	return n.userKey.Advice()
 }
 
-// userKeyRefusal returns an error if the node uses its user's key, and a peer has another one or none.
-func (n *Node) userKeyRefusal() error {
-	if n.userKey == nil {
-		return nil
-	}
+// keyRefusal returns an error if a peer has another key, or only one of the two has a key.
+func (n *Node) keyRefusal() error {
 	conflicts := n.peers.Gossip().Conflicts()
 	i := slices.IndexFunc(conflicts, func(c gossip.Conflict) bool { return c.Kind == gossip.OtherKey })
 	if i < 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: the node at %s has another key, or none; %s", gossip.ErrNoCluster, conflicts[i].Address, n.userKey.Advice())
+	advice := cmp.Or(n.userKeyAdvice(), "give all nodes the same ClusterKey (-cluster-key-file), or remove that address from PeersToContact (-peers)")
+	return fmt.Errorf("%w: the node at %s has another key, or none; %s", gossip.ErrNoCluster, conflicts[i].Address, advice)
 }
 
 // checkUnsharedKey refuses a member whose key no other process has, if it has found only peers that refuse that key.
@@ -56,7 +55,7 @@ func (n *Node) checkUnsharedKey() error {
 	if n.userKey == nil || n.userKey.Unshared == nil || len(n.peers.Live()) > 0 {
 		return nil
 	}
-	return n.userKeyRefusal()
+	return n.keyRefusal()
 }
 
 // watchingUserKey calls wait, which looks for the cluster, and logs a refusal of the user's key meanwhile. If no other
@@ -73,7 +72,7 @@ func (n *Node) watchingUserKey(wait func() error) error {
 			return err
 		case <-tick:
 		}
-		switch refusal := n.userKeyRefusal(); {
+		switch refusal := n.keyRefusal(); {
 		case refusal == nil:
 		case n.userKey.Unshared != nil:
 			n.cancel()

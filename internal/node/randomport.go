@@ -51,7 +51,7 @@ func (n *Node) awaitPeers(wait func() error) error {
 	})
 	defer warning.Stop()
 	err := n.watchingUserKey(wait)
-	if n.userKeyRefusal() != nil { // the peer does listen there
+	if n.keyRefusal() != nil { // the peer does listen there
 		return err
 	}
 	if interrupted := err != nil && n.ctx.Err() != nil; interrupted || errors.Is(err, gossip.ErrNoCluster) {

@@ -137,6 +137,30 @@ func TestBootstrapJoins(t *testing.T) {
 	})
 }
 
+// A peer that answers is not absent, although this node cannot join through it.
+func TestBootstrapFoundsNothingBesideAnotherKey(t *testing.T) {
+	t.Parallel()
+	right, wrong := []byte("0123456789abcdef"), []byte("fedcba9876543210")
+	for name, keys := range map[string][2][]byte{"another key": {right, wrong}, "no key": {right, nil}, "only this node has a key": {nil, wrong}} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				member := testConfig(t, "")
+				member.ClusterKey = keys[0]
+				first := start(t, member).Status()
+				cfg := testConfig(t, "", deadPeer(t), first.GossipAddress)
+				cfg.ClusterKey, cfg.Bootstrap, cfg.JoinTimeout = keys[1], true, 5*time.Second
+				if err := refused(t, cfg, copycat.ErrNoCluster); !strings.Contains(err.Error(), "ClusterKey") {
+					t.Errorf("%v does not name the remedy", err)
+				}
+				cfg.ClusterKey = keys[0]
+				if joined := start(t, cfg).Status().ClusterID; joined != first.ClusterID {
+					t.Errorf("clusters %s and %s", first.ClusterID, joined)
+				}
+			})
+		})
+	}
+}
+
 // stallOnce is a log that takes its time for the first line with some text.
 type stallOnce struct {
 	text  string
