@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	bolt "go.etcd.io/bbolt"
-
 	"github.com/copycat-replication/copycat"
 )
 
@@ -15,56 +13,48 @@ type change struct {
 	commit    copycat.Commit // First is its own number
 	endsEntry bool
 
-	outcome   any   // an *outcome, once it has been applied
-	rejection error // the same as in outcome
+	outcome *outcome // once it has been applied
 }
 
-// outcome is what Propose returns.
-type outcome[R any] struct {
-	result    R
-	rejection error
+// outcome is what a change has done.
+type outcome struct {
+	result    any      // a *R of the Apply function
+	rejection error    // if it is set, the change has no effect
+	onCommit  []func() // to call once the file has the change
 }
 
-// applyFunc applies a change, and sets its outcome. An error is no rejection, but stops the copy before the change.
-type applyFunc func(*bolt.Tx, *change) error
+// resultOf returns the zero value if the Apply function was not called.
+func resultOf[R any](o *outcome) (result R) {
+	if own, ok := o.result.(*R); ok {
+		result = *own
+	}
+	return result
+}
 
-var errMetaName = fmt.Errorf("the bucket name %s is reserved", MetaBucket)
+// applyFunc applies a change. An error is no rejection, but stops the copy before the change.
+// The caller undoes the writes after either.
+type applyFunc func(o *overlay, data []byte, c copycat.Commit) (*outcome, error)
 
 func decodeAndApply[C, R any](codec changeCodec[C], apply Apply[C, R]) applyFunc {
-	return func(tx *bolt.Tx, c *change) error {
-		decoded, err := codec.decode(c.data)
+	return func(o *overlay, data []byte, c copycat.Commit) (*outcome, error) {
+		decoded, err := codec.decode(data)
 		if err != nil {
-			return fmt.Errorf("%w: %w", ErrUnknownChange, err)
+			return nil, fmt.Errorf("%w: %w", ErrUnknownChange, err)
 		}
-		o, err := call(apply, tx, decoded, c.commit)
-		switch {
-		case err != nil:
+		tx, result := newTx(o, true), new(R)
+		defer tx.end()
+		err = tx.runRecovering(func(tx *Tx) (err error) {
+			*result, err = apply(tx, decoded, c)
 			return err
-		case errors.Is(o.rejection, ErrUnknownChange):
-			return errors.Join(ErrUnknownChange, errors.New(o.rejection.Error())) // the error may point into the memory map
-		case o.rejection == nil && hasMetaName(tx):
-			o = &outcome[R]{rejection: errMetaName}
+		})
+		switch {
+		case err == nil:
+			return &outcome{result: result, onCommit: tx.onCommit}, nil
+		case o.hasMetCorruption() || errors.Is(err, ErrUnknownChange):
+			return nil, err
 		}
-		detach(tx, &o.result)
-		if o.rejection != nil {
-			detach(tx, &o.rejection)
-			o.rejection = fmt.Errorf("%w: %w", ErrRejected, o.rejection)
-		}
-		c.outcome, c.rejection = o, o.rejection
-		return nil
+		return &outcome{result: result, rejection: fmt.Errorf("%w: %w", ErrRejected, err)}, nil
 	}
-}
-
-// call runs the user's function, and recovers its panic.
-func call[C, R any](apply Apply[C, R], tx *bolt.Tx, decoded C, c copycat.Commit) (o *outcome[R], failure error) {
-	o = &outcome[R]{}
-	defer func() {
-		if p := recover(); p != nil {
-			o.rejection, failure = explainPanic(p)
-		}
-	}()
-	o.result, o.rejection = apply(tx, decoded, c)
-	return o, nil
 }
 
 // changesOf lists the changes of a batch.

@@ -1,7 +1,7 @@
 package copycatbolt
 
 import (
-	"crypto/sha256"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -10,14 +10,13 @@ import (
 	"slices"
 	"time"
 
-	bolt "go.etcd.io/bbolt"
-
 	"github.com/copycat-replication/copycat"
 )
 
-// Check is for tests. It applies changes to empty databases in temporary files, with a transaction for each change and
-// with shared transactions, as different copies do. It returns an error if their results or contents differ, or if
-// the function panics. That finds chance, the order of a Go map, and the uses of bbolt that [Apply] lists.
+// Check is for tests. It applies changes to two empty databases in temporary files, as two copies do: once with a
+// transaction for each change, and once in a single transaction. It returns copycat.ErrDiverged if their results or contents
+// differ, and ErrPanicked if the function panics. That finds chance, the order of a Go map, variables that outlive a call,
+// and the clock, unless it is rounded to more than a second. It waits up to a second for the clock to move.
 //
 // Pass a dozen changes or more, of all kinds, several of which touch the same keys. Of the options, only WithCodec matters.
 func Check[C, R any](apply Apply[C, R], changes []C, opts ...Option) (err error) {
@@ -41,20 +40,16 @@ func Check[C, R any](apply Apply[C, R], changes []C, opts ...Option) (err error)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 
-	var alone *trial
-	for i, perTransaction := range []int{1, 2, 3, len(changes)} {
-		t, err := runTrial(filepath.Join(dir, fmt.Sprint(i)), encoded, perTransaction, decodeAndApply(codec, apply))
-		if err != nil {
-			return err
-		}
-		if alone == nil {
-			alone = t
-		}
-		if err := compareTrials[R](alone, t); err != nil {
-			return fmt.Errorf("with 1 and with %d changes in a transaction: %w", perTransaction, err)
-		}
+	alone, err := runTrial(filepath.Join(dir, "alone"), encoded, 1, decodeAndApply(codec, apply))
+	if err != nil {
+		return err
 	}
-	return nil
+	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
+	together, err := runTrial(filepath.Join(dir, "together"), encoded, len(encoded), decodeAndApply(codec, apply))
+	if err != nil {
+		return err
+	}
+	return compareTrials[R](alone, together)
 }
 
 var checkEpoch = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
@@ -62,39 +57,51 @@ var checkEpoch = time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)
 // trial is what one copy has made of the changes.
 type trial struct {
 	changes []change
-	content [sha256.Size]byte
+	content digest
 }
 
 func runTrial(path string, changes []change, perTransaction int, apply applyFunc) (_ *trial, err error) {
-	f, err := openFile(path, path, 0o600)
+	s, err := openScratchStore(path)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	f.NoSync = true
-	if err := f.write(new(meta).write); err != nil {
-		return nil, err
-	}
+	defer func() { err = errors.Join(err, s.close(context.Background())) }()
 	t := &trial{changes: slices.Clone(changes)}
 	for some := range slices.Chunk(t.changes, perTransaction) {
-		if err := f.applyAll(some, apply); err != nil {
+		if err := s.applyAll(some, apply); err != nil {
 			return nil, err
 		}
 	}
-	hash := sha256.New()
-	err = f.read(func(tx *bolt.Tx) error { return writeContent(hash, tx) })
-	hash.Sum(t.content[:0])
-	return t, err
+	stored, err := s.meta()
+	if err != nil {
+		return nil, err
+	}
+	t.content = *stored.Digest
+	return t, nil
+}
+
+// openScratchStore creates an empty copy that belongs to no structure, and is never synced.
+func openScratchStore(path string) (*store, error) {
+	f, err := createFile(path, path)
+	if err != nil {
+		return nil, err
+	}
+	f.NoSync = true
+	if err := f.write((&meta{Digest: new(digest)}).write); err != nil {
+		return nil, errors.Join(err, f.close())
+	}
+	return newStore(path, f), nil
 }
 
 func compareTrials[R any](a, b *trial) error {
 	for i := range a.changes {
-		x, y := a.changes[i].outcome.(*outcome[R]), b.changes[i].outcome.(*outcome[R])
-		if errors.Is(y.rejection, ErrPanicked) {
-			return fmt.Errorf("changes[%d]: %w", i, y.rejection)
+		x, y := a.changes[i].outcome, b.changes[i].outcome
+		if err := errors.Join(x.rejection, y.rejection); errors.Is(err, ErrPanicked) {
+			return fmt.Errorf("changes[%d]: %w", i, err)
 		}
 		if !reflect.DeepEqual(x.result, y.result) || fmt.Sprint(x.rejection) != fmt.Sprint(y.rejection) {
-			return fmt.Errorf("%w: changes[%d] returns (%v, %v) and (%v, %v)", copycat.ErrDiverged, i, x.result, x.rejection, y.result, y.rejection)
+			return fmt.Errorf("%w: changes[%d] returns (%v, %v) and (%v, %v)",
+				copycat.ErrDiverged, i, resultOf[R](x), x.rejection, resultOf[R](y), y.rejection)
 		}
 	}
 	if a.content != b.content {

@@ -134,9 +134,10 @@ func TestCrashBetweenRestoreAndItsPosition(t *testing.T) {
 
 // limitedDisk fails the commits that enlarge the file while full is set.
 func limitedDisk(full *atomic.Bool) Apply[op, opResult] {
-	return func(tx *bolt.Tx, o op, c copycat.Commit) (opResult, error) {
-		if tx.DB().MaxSize = 0; full.Load() {
-			tx.DB().MaxSize = 1
+	return func(tx *Tx, o op, c copycat.Commit) (opResult, error) {
+		db := tx.overlay.root.stored.Tx().DB()
+		if db.MaxSize = 0; full.Load() {
+			db.MaxSize = 1
 		}
 		return applyOp(tx, o, c)
 	}
@@ -219,7 +220,7 @@ func TestFullDisksOfCopyCat(t *testing.T) {
 
 func TestOldVersionStopsBeforeAChangeThatItDoesNotKnow(t *testing.T) {
 	type oldOp struct{ Key, Value string }
-	applyOld := func(tx *bolt.Tx, o oldOp, c copycat.Commit) (opResult, error) {
+	applyOld := func(tx *Tx, o oldOp, c copycat.Commit) (opResult, error) {
 		return applyOp(tx, op{Key: o.Key, Value: o.Value}, c)
 	}
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
@@ -242,11 +243,66 @@ func TestOldVersionStopsBeforeAChangeThatItDoesNotKnow(t *testing.T) {
 	})
 }
 
+func TestOldVersionStaysStoppedAfterASnapshot(t *testing.T) {
+	type oldOp struct{ Key, Value string }
+	applyOld := func(tx *Tx, o oldOp, c copycat.Commit) (opResult, error) {
+		return applyOp(tx, op{Key: o.Key, Value: o.Value}, c)
+	}
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		path := tempPath(t)
+		newer, older := mustOpen(t, c.Node(0), tempPath(t)), openWith(t, c.Node(1), path, applyOld)
+		mustPropose(t, newer, op{Key: "a", Value: "1", Pad: 1})
+		await(t, "the condition", func() bool { return hasCondition(c.Node(1), copycat.ConditionDatabaseFailed) })
+		check(t, copycat.TakeSnapshot(t.Context(), c.Node(0), testID))
+		time.Sleep(10 * time.Second)
+		_, err := older.Propose(within(t, 10*time.Second), oldOp{Key: "b"})
+		wantError(t, err, ErrUnknownChange)
+		check(t, older.Close(t.Context()))
+
+		_, err = Open(within(t, time.Minute), c.Node(1), testName, path, applyOld)
+		if !errors.Is(err, ErrUnknownChange) || errors.Is(err, context.DeadlineExceeded) || plainContent(t, path) != "" {
+			t.Errorf("after a restart, the old version has %q: %v", plainContent(t, path), err)
+		}
+		wantContent(t, "items#1{a=1}", newer, mustOpen(t, c.Node(1), path))
+	})
+}
+
+func TestChangeHandlerReportsEachKeyAndEachReplacement(t *testing.T) {
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		var reports []string
+		handler := WithChangeHandler(func(c Changes) { reports = append(reports, fmt.Sprint(c)) })
+		wantReports := func(want ...string) {
+			t.Helper()
+			if !slices.Equal(reports, want) {
+				t.Errorf("the handler got %q, want %q", reports, want)
+			}
+			reports = nil
+		}
+		path := tempPath(t)
+		other, db := mustOpen(t, c.Node(0), tempPath(t)), mustOpen(t, c.Node(1), path, handler)
+		wantReports("{true []}")
+		propose(t, db, "own", "1")
+		wantReports("{false [{[] items} {[items] } {[items] own}]}")
+		_, err := other.Propose(t.Context(), op{Key: "rejected", Then: "reject"})
+		wantError(t, err, ErrRejected)
+		propose(t, other, "other", "1")
+		contentOf(t, db, copycat.Linearizable)
+		check(t, db.Compact(t.Context()))
+		wantReports("{false [{[items] } {[items] other}]}")
+
+		check(t, db.Close(t.Context()))
+		propose(t, other, "missed", "1")
+		check(t, copycat.TakeSnapshot(t.Context(), c.Node(0), testID))
+		mustOpen(t, c.Node(1), path, handler)
+		wantReports("{true []}")
+	})
+}
+
 func TestRestartInsideAnEntry(t *testing.T) {
 	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
 		path := tempPath(t)
 		writer := mustOpen(t, c.Node(0), tempPath(t))
-		older := openWith(t, c.Node(0), path, func(tx *bolt.Tx, o op, c copycat.Commit) (opResult, error) {
+		older := openWith(t, c.Node(0), path, func(tx *Tx, o op, c copycat.Commit) (opResult, error) {
 			if o.Key == "new" {
 				return opResult{}, ErrUnknownChange
 			}
@@ -272,7 +328,7 @@ func TestDivergedCopyIsFoundAndRepaired(t *testing.T) {
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		dbs, _ := openOnAll(t, c, 2)
 		path := tempPath(t)
-		buggy := openWith(t, c.Node(2), path, func(tx *bolt.Tx, o op, c copycat.Commit) (opResult, error) {
+		buggy := openWith(t, c.Node(2), path, func(tx *Tx, o op, c copycat.Commit) (opResult, error) {
 			return applyOp(tx, op{Key: o.Key, Value: "wrong"}, c)
 		})
 		propose(t, dbs[0], "a", "1")

@@ -3,12 +3,10 @@ package copycatbolt
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
-	jsonv2 "encoding/json/v2"
 	"fmt"
-	"maps"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/structure/roundtrip"
 )
 
 // changeCodec refuses a change that it could decode only in part, because the database would keep the wrong effect.
@@ -49,45 +47,12 @@ func (c changeCodec[C]) decode(data []byte) (C, error) {
 		data = bytes.Clone(data) // the codec may work in place, and the change may be decoded again
 	}
 	change, err := c.codec.Decode(data)
-	if err == nil && c.isJSON && checkFields[C](data) != nil {
-		err = checkSetFields[C](data)
+	if err != nil || !c.isJSON {
+		return change, err
 	}
-	return change, err
-}
-
-// checkSetFields is checkFields for the members that are not null.
-func checkSetFields[C any](data []byte) error {
-	var tree any
-	decoder := json.NewDecoder(bytes.NewReader(data))
-	decoder.UseNumber()
-	if err := decoder.Decode(&tree); err != nil {
-		return err
+	// A newer version sends null for the kinds of change that it does not mean.
+	if field, found := roundtrip.ShapeOf[C]().Unknown(data, roundtrip.NotNull); found {
+		return change, fmt.Errorf("%T lacks the field %q", change, field)
 	}
-	dropNullMembers(tree)
-	data, err := json.Marshal(tree)
-	if err != nil {
-		return err
-	}
-	return checkFields[C](data)
-}
-
-// checkFields returns an error that names a JSON member which C lacks.
-func checkFields[C any](data []byte) error { return jsonv2.Unmarshal(data, new(C), strictJSON) }
-
-var strictJSON = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsonv2.RejectUnknownMembers(true))
-
-// dropNullMembers removes the members that are null from decoded JSON. A newer version sends those for the kinds
-// of change that it does not mean. A zero value stays, because it may be what a pointer refers to.
-func dropNullMembers(value any) {
-	switch value := value.(type) {
-	case map[string]any:
-		maps.DeleteFunc(value, func(_ string, member any) bool { return member == nil })
-		for _, member := range value {
-			dropNullMembers(member)
-		}
-	case []any:
-		for _, element := range value {
-			dropNullMembers(element)
-		}
-	}
+	return change, nil
 }

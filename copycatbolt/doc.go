@@ -2,7 +2,7 @@
 // You write one function that applies a change to a transaction:
 //
 //	db, err := copycatbolt.Open(ctx, cc, "journal", "journal.db",
-//		func(tx *bolt.Tx, line string, _ copycat.Commit) (uint64, error) {
+//		func(tx *copycatbolt.Tx, line string, _ copycat.Commit) (uint64, error) {
 //			lines, err := tx.CreateBucketIfNotExists([]byte("lines"))
 //			if err != nil {
 //				return 0, err
@@ -11,23 +11,25 @@
 //			return n, lines.Put(binary.BigEndian.AppendUint64(nil, n), []byte(line))
 //		})
 //
-// [DB.Propose] makes a change on all copies and returns that function's result. [DB.View] reads the local copy.
+// [DB.Propose] makes a change on all copies and returns that function's result. [Database.Read] reads the local copy.
 // [WithImport] brings an existing database into the cluster. In the repository, docs/guide/bbolt.md is the manual.
 //
 // # How it works
 //
-// The package uses only the public API of package copycat. Its state machine is a [copycat.Durable] under [copycat.KeepOpen].
-// Each transaction applies all changes that are waiting, and stores its position in [MetaBucket]. A restart
-// therefore continues where the file stands.
+// The state machine is a [copycat.Durable] under [copycat.KeepOpen]. Each transaction applies all changes that are waiting,
+// and stores its position in [MetaBucket]. A restart therefore continues where the file stands.
+//
+// bbolt's own types show its pages, which differ between copies. So a [Tx] keeps its writes in memory, above a bbolt
+// transaction that has none, and hands them to bbolt just before the commit. A rejected change is undone in memory.
 //
 // A snapshot lists the buckets, sequences, keys and values of a read transaction in order. It has no free pages and
-// does not depend on the page layout, so the digest that compares the copies is a hash of the same list.
+// does not depend on the page layout. Each write also updates a digest of the content, which is stored with the position.
 //
 // # Files
 //
 // A snapshot is loaded into PATH.restoring, which then replaces PATH by a rename. Readers see the old or the new
-// database, also after a crash. Open creates a new database in the same way, and removes a PATH.restoring that a
-// crash has left.
+// database, also after a crash. Compact works in the same way. So does Open when it creates a database, and it removes
+// a PATH.restoring that a crash has left. The new file gets the owner, the group and the mode of the old one.
 //
 // After a promotion, a recovery or an undo, the file may have changes that the cluster has discarded. It is replaced
 // too, and remains as PATH.replaced until you delete it. An earlier PATH.replaced is renamed to PATH.replaced.1,

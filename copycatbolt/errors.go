@@ -13,7 +13,8 @@ var (
 
 // ErrUnknownChange means that this version of the program cannot decode a committed change, or lacks one of its JSON fields
 // that is not null. An Apply function can return it too, for a kind of change that a newer version may know.
-// It is no rejection: the copy stops before that change, and continues there once a version runs that knows it.
+// It is no rejection: the copy stops before that change, and continues once a version runs that knows it.
+// A snapshot does not take it past the change either, unless you remove its file.
 var ErrUnknownChange = errors.New("this version of the program does not know the change")
 
 // Errors of Open. The file stays as it is.

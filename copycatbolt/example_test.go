@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,7 +22,7 @@ import (
 
 var errSoldOut = errors.New("sold out")
 
-func adjust(tx *bolt.Tx, item string, delta int) (left int, err error) {
+func adjust(tx *copycatbolt.Tx, item string, delta int) (left int, err error) {
 	stock, err := tx.CreateBucketIfNotExists([]byte("stock"))
 	if err != nil {
 		return 0, err
@@ -32,20 +34,12 @@ func adjust(tx *bolt.Tx, item string, delta int) (left int, err error) {
 	return left + delta, stock.Put([]byte(item), []byte(strconv.Itoa(left+delta)))
 }
 
-func sellBefore(db *bolt.DB, item string) (left int, err error) {
-	err = db.Update(func(tx *bolt.Tx) error {
-		left, err = adjust(tx, item, -1)
-		return err
-	})
-	return left, err
-}
-
 type change struct {
 	Item  string
 	Delta int
 }
 
-func apply(tx *bolt.Tx, c change, _ copycat.Commit) (left int, err error) {
+func apply(tx *copycatbolt.Tx, c change, _ copycat.Commit) (left int, err error) {
 	return adjust(tx, c.Item, c.Delta)
 }
 
@@ -69,6 +63,63 @@ func inStock(ctx context.Context, db *shop, item string) (count string, err erro
 	return count, err
 }
 
+func countOf(tx *copycatbolt.Tx, item string) (count int) {
+	if stock := tx.Bucket([]byte("stock")); stock != nil {
+		count, _ = strconv.Atoi(string(stock.Get([]byte(item)))) // 0 if it is missing
+	}
+	return count
+}
+
+type stockCache struct {
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+func (c *stockCache) invalidate(changes copycatbolt.Changes) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if changes.All {
+		clear(c.counts)
+	}
+	for _, key := range changes.Keys {
+		if slices.Equal(key.Bucket, []string{"stock"}) {
+			delete(c.counts, key.Name)
+		}
+	}
+}
+
+func (c *stockCache) get(ctx context.Context, db *copycatbolt.Database, item string) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if count, cached := c.counts[item]; cached {
+		return count, nil
+	}
+	err := db.Read(ctx, copycat.LocalRead, func(tx *copycatbolt.Tx) error {
+		c.counts[item] = countOf(tx, item)
+		return nil
+	})
+	return c.counts[item], err
+}
+
+func TestCacheFollowsTheWritesOfAnotherProcess(t *testing.T) {
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		ctx, cache := t.Context(), &stockCache{counts: map[string]int{}}
+		db, err := copycatbolt.Open(ctx, c.Node(0), "shop", filepath.Join(t.TempDir(), "a.db"), apply, copycatbolt.WithChangeHandler(cache.invalidate))
+		check(t, err)
+		other, err := copycatbolt.Open(ctx, c.Node(0), "shop", filepath.Join(t.TempDir(), "b.db"), apply)
+		check(t, err)
+		for want := range 3 {
+			if count, err := cache.get(ctx, db.Database, "tea"); err != nil || count != want {
+				t.Errorf("the cache has %d, want %d: %v", count, want, err)
+			}
+			_, err = other.Propose(ctx, change{"tea", 1})
+			check(t, err)
+			time.Sleep(time.Second)
+		}
+		check(t, errors.Join(db.Close(ctx), other.Close(ctx)))
+	})
+}
+
 func check(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
@@ -82,11 +133,10 @@ func TestShopMovesToThreeRegions(t *testing.T) {
 	old, err := bolt.Open(pathOf(0), 0o600, nil)
 	check(t, err)
 	check(t, old.Update(func(tx *bolt.Tx) error {
-		_, err := adjust(tx, "tea", 3)
-		return err
+		stock, err := tx.CreateBucket([]byte("stock"))
+		return errors.Join(err, stock.Put([]byte("tea"), []byte("2")))
 	}))
-	_, err = sellBefore(old, "tea")
-	check(t, errors.Join(err, old.Close()))
+	check(t, old.Close())
 
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		ctx := t.Context()

@@ -15,4 +15,8 @@ func openAs(string, string, fs.FileMode) (*os.File, error) {
 
 func tryLock(*os.File) error { return errors.ErrUnsupported }
 
-func abandon(*os.File) {}
+func unlock(*os.File) {}
+
+func duplicate(*os.File) (*os.File, error) { return nil, errors.ErrUnsupported }
+
+func keepOwner(*os.File, fs.FileInfo) {}

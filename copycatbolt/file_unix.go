@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // openAs opens or creates the file at path, with the name that it will have after a rename.
@@ -27,11 +29,23 @@ func tryLock(f *os.File) error {
 	return os.NewSyscallError("flock", err)
 }
 
-// abandon unlocks and closes a file, also one that bbolt has failed to open. After a panic bbolt has left it mapped, so that
-// closing it would keep the lock. After an error bbolt has closed it, and both calls fail harmlessly.
-func abandon(f *os.File) {
-	if conn, err := f.SyscallConn(); err == nil {
-		_ = conn.Control(func(fd uintptr) { _ = syscall.Flock(int(fd), syscall.LOCK_UN) })
+// unlock releases the lock of a file and of its duplicates. Closing them keeps the lock while the file is mapped,
+// as it remains after a panic of bbolt.
+func unlock(f *os.File) { _ = syscall.Flock(int(f.Fd()), syscall.LOCK_UN) }
+
+// duplicate returns a second descriptor, which shares the lock.
+func duplicate(f *os.File) (*os.File, error) {
+	fd, err := unix.FcntlInt(f.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return nil, os.NewSyscallError("fcntl", err)
 	}
-	_ = f.Close()
+	return os.NewFile(uintptr(fd), f.Name()), nil
+}
+
+// keepOwner gives a file the owner and the group of another. A process that may not give files away keeps the group,
+// if it is a member.
+func keepOwner(f *os.File, old fs.FileInfo) {
+	if stat, ok := old.Sys().(*syscall.Stat_t); ok && f.Chown(int(stat.Uid), int(stat.Gid)) != nil {
+		_ = f.Chown(-1, int(stat.Gid))
+	}
 }

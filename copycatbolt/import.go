@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 
 	bolt "go.etcd.io/bbolt"
 
@@ -27,23 +26,16 @@ func (existingData) Unwrap() error   { return copycat.ErrExistingData }
 
 // importFile creates the structure from the file, unless it exists.
 func (r *replica) importFile(ctx context.Context, cc copycat.CopyCat) error {
-	err := r.store.read(func(tx *bolt.Tx) error {
-		hash := sha256.New()
-		size := &byteCounter{ctx: ctx}
-		if err := writeContent(io.MultiWriter(size, hash), tx); err != nil {
+	err := r.store.scan(ctx, func(tx *bolt.Tx) error {
+		hash, size := sha256.New(), new(byteCounter)
+		if err := writeContent(contextWriter{ctx, io.MultiWriter(size, hash)}, tx); err != nil {
 			return err
 		}
 		from := origin(hash.Sum(nil))
 		r.original.Store(&from)
-
-		snapshot, w := io.Pipe()
-		var writing sync.WaitGroup
-		defer writing.Wait()
-		defer func() { _ = snapshot.Close() }() // ends the writer; it never fails
-		writing.Go(func() {
-			_ = w.CloseWithError(catchCorruption(func() error { return writeSnapshot(w, from, tx) }))
+		return streamSnapshot(ctx, from, tx, func(snapshot io.Reader) error {
+			return copycat.CreateFromSnapshot(ctx, cc, r.id, snapshot, int64(snapshotHeadSize)+int64(*size), r.options.placement...)
 		})
-		return copycat.CreateFromSnapshot(ctx, cc, r.id, snapshot, int64(snapshotHeadSize)+size.bytes, r.options.placement...)
 	})
 	if err != nil && !errors.Is(err, copycat.ErrExists) {
 		return fmt.Errorf("import: %w", err)
@@ -51,13 +43,10 @@ func (r *replica) importFile(ctx context.Context, cc copycat.CopyCat) error {
 	return nil
 }
 
-// byteCounter is a writer that fails once ctx has ended.
-type byteCounter struct {
-	ctx   context.Context
-	bytes int64
-}
+// byteCounter is a writer that only counts.
+type byteCounter int64
 
 func (c *byteCounter) Write(p []byte) (int, error) {
-	c.bytes += int64(len(p))
-	return len(p), c.ctx.Err()
+	*c += byteCounter(len(p))
+	return len(p), nil
 }

@@ -12,6 +12,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/sys/iolock"
 )
 
 // machine is the state machine of one subscription.
@@ -24,8 +25,8 @@ type machine struct {
 	resumeAt copycat.Position
 	refuse   func(error) // fails the opening, after an error that a repeated Restore would meet again
 
-	loaded  atomic.Bool   // the file is the state
-	loading chan struct{} // a mutex for the restores, which does not stop virtual time
+	loaded  atomic.Bool  // the file is the state
+	loading iolock.Mutex // held during a restore
 }
 
 // singleApplier completes the interfaces of a machine. It is nil, because CopyCat calls ApplyCommits instead.
@@ -42,16 +43,32 @@ var _ interface {
 } = (*machine)(nil)
 
 func newMachine(r *replica, resumeAt copycat.Position, refuse func(error)) *machine {
-	m := &machine{replica: r, resumeAt: resumeAt, refuse: refuse, loading: make(chan struct{}, 1)}
+	m := &machine{replica: r, resumeAt: resumeAt, refuse: refuse}
 	m.loaded.Store(!resumeAt.IsZero())
 	return m
 }
 
 func (m *machine) AppliedPosition() (copycat.Position, error) { return m.resumeAt, nil }
 
+// HasOwnData reports whether a Restore would erase data that the cluster has never had. That is not so during an import,
+// because Restore then accepts only a snapshot that began with the file's content. A superseded file is kept.
+func (m *machine) HasOwnData() (bool, error) {
+	if m.original.Load() != nil {
+		return false, nil
+	}
+	_, err := m.inspect()
+	if errors.Is(err, copycat.ErrExistingData) {
+		return true, nil
+	}
+	return false, err
+}
+
 func (m *machine) ApplyCommits(batch []copycat.CommitChanges) ([]any, error) {
 	changes := changesOf(batch)
-	err := m.useLoaded(func(f *file) error { return f.applyAll(changes, m.apply) })
+	err := m.ensureLoaded()
+	if err == nil {
+		err = m.store.applyAll(changes, m.apply)
+	}
 	if errors.Is(err, errOtherPrefix) {
 		m.superseded.Store(true)
 	}
@@ -60,8 +77,11 @@ func (m *machine) ApplyCommits(batch []copycat.CommitChanges) ([]any, error) {
 	}
 	results := make([]any, len(changes))
 	for i, c := range changes {
+		if c.outcome == nil { // the file had it before
+			continue
+		}
 		results[i] = c.outcome
-		if errors.Is(c.rejection, ErrPanicked) { // the panic's value may have secret data
+		if errors.Is(c.outcome.rejection, ErrPanicked) { // the panic's value may have secret data
 			m.logger().Warn("a change was rejected, because the Apply function has panicked", "change", c.commit.First)
 		}
 	}
@@ -69,24 +89,13 @@ func (m *machine) ApplyCommits(batch []copycat.CommitChanges) ([]any, error) {
 }
 
 func (m *machine) SavePosition(p copycat.Position) error {
-	return m.useLoaded(func(f *file) error {
-		return f.write(func(tx *bolt.Tx) error {
-			stored, err := takeMeta(tx)
-			if err != nil {
-				return err
-			}
-			stored.Position = p
-			return stored.write(tx)
-		})
-	})
-}
-
-// useLoaded is store.use for a write.
-func (m *machine) useLoaded(do func(*file) error) error {
 	if err := m.ensureLoaded(); err != nil {
 		return err
 	}
-	return m.store.use(do)
+	return m.store.update(func(_ *overlay, stored *meta) error {
+		stored.Position = p
+		return nil
+	})
 }
 
 // ensureLoaded makes the file an empty copy if CopyCat has found no Restore necessary, as for the first subscriber.
@@ -94,8 +103,8 @@ func (m *machine) ensureLoaded() error {
 	if m.loaded.Load() {
 		return nil
 	}
-	m.loading <- struct{}{}
-	defer func() { <-m.loading }()
+	m.loading.Lock()
+	defer m.loading.Unlock()
 	if m.loaded.Load() {
 		return nil
 	}
@@ -103,10 +112,14 @@ func (m *machine) ensureLoaded() error {
 }
 
 func (m *machine) Restore(from io.Reader) error {
-	m.loading <- struct{}{}
-	defer func() { <-m.loading }()
+	m.loading.Lock()
+	defer m.loading.Unlock()
 	err := m.restoreLocked(from)
-	if errors.Is(err, ErrFormat) || errors.Is(err, copycat.ErrExistingData) {
+	if err != nil {
+		m.lastFailure.Store(&err)
+	}
+	isRefusal := errors.Is(err, ErrFormat) || errors.Is(err, copycat.ErrExistingData) || errors.Is(err, ErrUnknownChange)
+	if isRefusal || isPermanent(err) {
 		m.refuse(err)
 	}
 	return err
@@ -120,11 +133,15 @@ func (m *machine) restoreLocked(from io.Reader) error {
 	if original := m.original.Load(); original != nil && *original != snapshot.origin {
 		return errOtherOrigin
 	}
-	err = m.store.replace(m.superseded.Load(), func(next *file) error {
-		if err := snapshot.load(next); err != nil {
+	if err := m.checkMayReplace(); err != nil {
+		return err
+	}
+	err = m.store.replace(m.store.life, m.superseded.Load(), func(next *file) error {
+		sum, err := snapshot.load(next)
+		if err != nil {
 			return err
 		}
-		return next.write((&meta{Owner: m.owner, Origin: snapshot.origin}).write)
+		return next.write((&meta{Owner: m.owner, Origin: snapshot.origin, Digest: &sum}).write)
 	})
 	if err != nil {
 		return err
@@ -132,7 +149,30 @@ func (m *machine) restoreLocked(from io.Reader) error {
 	m.original.Store(nil)
 	m.superseded.Store(false)
 	m.loaded.Store(true)
+	m.store.report(&keySet{all: true})
 	return m.store.syncDirectory()
+}
+
+// checkMayReplace fails if the file has a write that the cluster lacks, or has stopped at a change that the program
+// still does not know. A corrupt file may be replaced.
+func (m *machine) checkMayReplace() error {
+	if m.superseded.Load() {
+		return nil
+	}
+	err := m.store.read(func(tx *bolt.Tx) error {
+		stored, err := requireMeta(tx)
+		if err != nil || stored.Unknown == nil {
+			return err
+		}
+		if _, err := m.apply(newOverlay(tx), stored.Unknown.Data, stored.Unknown.Commit); err != nil {
+			return fmt.Errorf("change %d: %w", stored.Unknown.Commit.First, err)
+		}
+		return nil
+	})
+	if errors.Is(err, ErrCorrupt) { // or it is no copy yet
+		return nil
+	}
+	return err
 }
 
 var errInsideEntry = errors.New("the file has a part of the next entry")
@@ -164,6 +204,9 @@ func (m *machine) Capture() (func(io.Writer) error, error) {
 		return catchCorruption(func() error {
 			stored, err := metaOfWholeEntry(tx)
 			if err != nil {
+				return err
+			}
+			if err := f.prefetch(m.store.life, tx); err != nil {
 				return err
 			}
 			return writeSnapshot(w, stored.Origin, tx)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -54,7 +55,7 @@ type opResult struct {
 
 type testDB = DB[op, opResult]
 
-func applyOp(tx *bolt.Tx, o op, _ copycat.Commit) (r opResult, err error) {
+func applyOp(tx *Tx, o op, _ copycat.Commit) (r opResult, err error) {
 	items, err := tx.CreateBucketIfNotExists(itemsBucket)
 	if err != nil {
 		return r, err
@@ -156,7 +157,7 @@ func dump(tx *bolt.Tx) string {
 	return list(tx.Cursor().Bucket())
 }
 
-func contentOf[C, R any](t testing.TB, db *DB[C, R], level copycat.ReadLevel) (content string) {
+func contentOf(t testing.TB, db viewer, level copycat.ReadLevel) (content string) {
 	t.Helper()
 	check(t, db.View(within(t, 3*time.Minute), level, func(tx *bolt.Tx) error {
 		content = dump(tx)
@@ -165,7 +166,7 @@ func contentOf[C, R any](t testing.TB, db *DB[C, R], level copycat.ReadLevel) (c
 	return content
 }
 
-func wantContent[C, R any](t testing.TB, want string, dbs ...*DB[C, R]) {
+func wantContent[V viewer](t testing.TB, want string, dbs ...V) {
 	t.Helper()
 	for i, db := range dbs {
 		if got := contentOf(t, db, copycat.Linearizable); got != want {
@@ -187,14 +188,30 @@ func plainFile(t testing.TB, ops ...op) string {
 	t.Helper()
 	path := tempPath(t)
 	plainUpdate(t, path, nil, func(tx *bolt.Tx) error {
-		for _, o := range ops {
-			if _, err := applyOp(tx, o, copycat.Commit{}); err != nil {
-				return err
-			}
-		}
-		return nil
+		return plainOps(tx, ops...)
 	})
 	return path
+}
+
+// plainOps is applyOp in plain bbolt.
+func plainOps(tx *bolt.Tx, ops ...op) error {
+	for _, o := range ops {
+		items, err := tx.CreateBucketIfNotExists(itemsBucket)
+		if err != nil {
+			return err
+		}
+		_, err = items.NextSequence()
+		value := append([]byte(string(items.Get([]byte(o.Key)))+o.Value), make([]byte, o.Pad)...)
+		if err := errors.Join(err, items.Put([]byte(o.Key), value)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// viewer is a DB or a Database.
+type viewer interface {
+	View(context.Context, copycat.ReadLevel, func(*bolt.Tx) error) error
 }
 
 func plainContent(t testing.TB, path string) (content string) {
@@ -237,4 +254,42 @@ func hasCondition(cc copycat.CopyCat, kind copycat.ConditionKind) bool {
 		}
 	}
 	return false
+}
+
+// inChild reports whether this is the child. The parent runs the test again in a process of its own, after the given command.
+func inChild(t *testing.T, command ...string) bool {
+	const variable = "COPYCAT_TEST_BOLT_RERUN"
+	if os.Getenv(variable) != "" {
+		return true
+	}
+	command = append(command, os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+	child := exec.CommandContext(t.Context(), command[0], command[1:]...)
+	child.Env = append(os.Environ(), variable+"=1")
+	output, err := child.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
+	if bytes.Contains(output, []byte("--- SKIP")) {
+		t.Skipf("%s", output)
+	}
+	return false
+}
+
+// putKey stores its change as a key.
+func putKey(tx *Tx, key string, _ copycat.Commit) (int, error) {
+	items, err := tx.CreateBucketIfNotExists(itemsBucket)
+	if err != nil {
+		return 0, err
+	}
+	return 0, items.Put([]byte(key), []byte("v"))
+}
+
+func mustPropose[C, R any](t testing.TB, db *DB[C, R], changes ...C) (last R) {
+	t.Helper()
+	for _, c := range changes {
+		var err error
+		last, err = db.Propose(within(t, time.Minute), c)
+		check(t, err)
+	}
+	return last
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // MetaBucket is the name of the top-level bucket in which a copy keeps its position. Skip it when you list the buckets
-// in View. The Apply function does not see it, and a change that creates it is rejected.
+// in View. A [Tx] does not show it, and refuses to create it.
 const MetaBucket = "copycatbolt.meta"
 
 const (
@@ -47,7 +47,20 @@ type meta struct {
 	Applied uint64
 	// Transaction is the ID of the transaction that wrote this. A later one is that of another program.
 	Transaction int
+	// Digest is that of the content. It is nil if release 0.15 has written the file last, until Open has computed it.
+	Digest *digest `json:",omitzero"`
+	// Unknown is the next change, if the copy has stopped there.
+	Unknown *unknownChange `json:",omitzero"`
 }
+
+// unknownChange is a change for which the program has returned ErrUnknownChange. A snapshot must not take the copy
+// past it before the program knows it, and the log may no longer have it by then.
+type unknownChange struct {
+	Data   []byte
+	Commit copycat.Commit
+}
+
+const errWrittenBeside existingData = "another program, or a call through the *bolt.DB of a View, has written to this copy or has compacted it" + copyRemedies
 
 // readMeta returns nil for a file that is no copy.
 func readMeta(tx *bolt.Tx) (*meta, error) {
@@ -66,22 +79,36 @@ func readMeta(tx *bolt.Tx) (*meta, error) {
 	return m, nil
 }
 
-// requireMeta is readMeta for a file that must be a copy.
+// requireMeta is readMeta for a file that must be a copy, to which only this package has written.
 func requireMeta(tx *bolt.Tx) (*meta, error) {
 	m, err := readMeta(tx)
-	if m == nil && err == nil {
+	switch {
+	case err != nil:
+		return nil, err
+	case m == nil:
 		return nil, fmt.Errorf("%w: bucket %s is missing", ErrCorrupt, MetaBucket)
+	case !m.isFromLastCommit(tx):
+		return nil, errWrittenBeside
 	}
+	return m, nil
+}
+
+// meta returns nil for a file that is no copy.
+func (s *store) meta() (m *meta, err error) {
+	err = s.read(func(tx *bolt.Tx) error {
+		if m, err = readMeta(tx); m != nil && !m.isFromLastCommit(tx) {
+			return errWrittenBeside
+		}
+		return err
+	})
 	return m, err
 }
 
-// takeMeta removes the bucket until the next call of write. Its content differs between copies, so no change may see it.
-func takeMeta(tx *bolt.Tx) (*meta, error) {
-	m, err := requireMeta(tx)
-	if err != nil {
-		return nil, err
+func (m *meta) isFromLastCommit(tx *bolt.Tx) bool {
+	if tx.Writable() {
+		return m.Transaction == tx.ID()-1
 	}
-	return m, tx.DeleteBucket([]byte(MetaBucket))
+	return m.Transaction == tx.ID()
 }
 
 func (m *meta) write(tx *bolt.Tx) error {
@@ -90,15 +117,9 @@ func (m *meta) write(tx *bolt.Tx) error {
 	if err != nil {
 		return err
 	}
-	bucket, err := tx.CreateBucket([]byte(MetaBucket))
+	bucket, err := tx.CreateBucketIfNotExists([]byte(MetaBucket))
 	if err != nil {
 		return err
 	}
 	return bucket.Put([]byte(metaKey), data)
-}
-
-// hasMetaName reports whether a bucket or a value at the top level has the name of MetaBucket.
-func hasMetaName(tx *bolt.Tx) bool {
-	key, _ := tx.Cursor().Seek([]byte(MetaBucket))
-	return string(key) == MetaBucket
 }

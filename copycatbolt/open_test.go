@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
@@ -216,7 +218,7 @@ func invert(data []byte) []byte {
 
 func TestOptions(t *testing.T) {
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
-		apply := func(tx *bolt.Tx, key string, c copycat.Commit) (opResult, error) {
+		apply := func(tx *Tx, key string, c copycat.Commit) (opResult, error) {
 			return applyOp(tx, op{Key: key, Value: fmt.Sprint(c.First)}, c)
 		}
 		db := openWith(t, c.Node(0), tempPath(t), apply, WithCodec(invertingCodec{}), WithPlacement(copycat.WithVoters(1)), WithoutDigest(), nil)
@@ -287,11 +289,8 @@ func TestEveryReplacedFileIsKept(t *testing.T) {
 	s, err := openStore(path)
 	check(t, err)
 	for _, value := range []string{"2", "3", "4"} {
-		check(t, s.replace(true, func(next *file) error {
-			return next.write(func(tx *bolt.Tx) error {
-				_, err := applyOp(tx, op{Key: "a", Value: value}, copycat.Commit{})
-				return err
-			})
+		check(t, s.replace(t.Context(), true, func(next *file) error {
+			return next.write(func(tx *bolt.Tx) error { return plainOps(tx, op{Key: "a", Value: value}) })
 		}))
 		if value == "3" {
 			check(t, s.linkReplaced()) // as in an attempt that ends before its rename
@@ -306,4 +305,88 @@ func TestEveryReplacedFileIsKept(t *testing.T) {
 	if exists(path + ".replaced.3") {
 		t.Error("a file was kept twice")
 	}
+}
+
+// etcd and many other programs write with NoFreelistSync.
+func TestDamagedFileWithoutAFreelistIsRefused(t *testing.T) {
+	pageSize := os.Getpagesize()
+	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
+		for _, damage := range []func(path string, pages int){
+			func(path string, pages int) { overwrite(t, path, pages/2*pageSize, make([]byte, pageSize)) },
+			func(path string, pages int) { overwrite(t, path, pages/2*pageSize, make([]byte, pages/2*pageSize)) },
+			func(path string, pages int) { check(t, os.Truncate(path, int64(pages/2*pageSize))) },
+		} {
+			const keys, size = 500, 200
+			path, ops := tempPath(t), make([]op, keys)
+			for i := range ops {
+				ops[i] = op{Key: fmt.Sprint(i), Pad: size}
+			}
+			plainUpdate(t, path, &bolt.Options{NoFreelistSync: true}, func(tx *bolt.Tx) error { return plainOps(tx, ops...) })
+			damage(path, 2*keys*size/pageSize) // bbolt fills half of each page
+			wantRefused(t, c.Node(0), path, ErrCorrupt, WithImport())
+		}
+		wantNoStructure(t, c.Node(0))
+	})
+}
+
+// Libraries over bbolt keep the *bolt.DB as their handle.
+func TestWriteThroughTheHandleOfAViewIsNoticed(t *testing.T) {
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		dbs, paths := openOnAll(t, c, 2)
+		var handle *bolt.DB
+		check(t, dbs[0].View(t.Context(), copycat.LocalRead, func(tx *bolt.Tx) error {
+			handle = tx.DB()
+			return nil
+		}))
+		check(t, handle.Update(func(tx *bolt.Tx) error { return plainOps(tx, op{Key: "stray", Value: "1"}) }))
+		write, err := newMachine(dbs[0].replica, dbs[0].Position(), nil).Capture()
+		check(t, err)
+		wantError(t, write(io.Discard), copycat.ErrExistingData)
+
+		propose(t, dbs[1], "replicated", "1")
+		await(t, "the condition", func() bool { return hasCondition(c.Node(0), copycat.ConditionDatabaseFailed) })
+		check(t, copycat.TakeSnapshot(t.Context(), c.Node(1), testID))
+		_, err = dbs[0].Propose(within(t, 10*time.Second), op{Key: "a"})
+		wantError(t, err, copycat.ErrExistingData)
+		check(t, dbs[0].Close(t.Context()))
+		wantRefused(t, c.Node(0), paths[0], copycat.ErrExistingData)
+
+		check(t, os.Rename(paths[0], paths[0]+".stray")) // as the error says
+		wantContent(t, "items#1{replicated=1}", mustOpen(t, c.Node(0), paths[0]))
+	})
+}
+
+func TestHasOwnData(t *testing.T) {
+	want := func(m *machine, wanted bool) {
+		t.Helper()
+		if has, err := m.HasOwnData(); err != nil || has != wanted {
+			t.Errorf("got %t, want %t: %v", has, wanted, err)
+		}
+	}
+	plain := loneMachine(t, plainFile(t, op{Key: "a"}))
+	want(plain, true)
+	plain.original.Store(&origin{1}) // an import
+	want(plain, false)
+
+	m := loneMachine(t, tempPath(t))
+	want(m, false)
+	check(t, m.Restore(bytes.NewReader(snapshotOfFile(t, plainFile(t, op{Key: "a"})))))
+	want(m, false) // as after a crash before SavePosition
+	check(t, m.store.use(func(f *file) error { return f.write(func(tx *bolt.Tx) error { return plainOps(tx, op{Key: "b"}) }) }))
+	want(m, true)
+	wantError(t, m.Restore(bytes.NewReader(nil)), copycat.ErrExistingData)
+}
+
+func TestCloseWithoutAQuorumDoesNotWaitForAnAbandonedWrite(t *testing.T) {
+	long.Medium(t)
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		db := mustOpen(t, c.Node(0), tempPath(t))
+		propose(t, db, "a", "1")
+		check(t, c.Node(0).WaitHealthy(within(t, time.Minute)))
+		c.Kill(1)
+		c.Kill(2)
+		_, err := db.Propose(within(t, 20*time.Second), op{Key: "late"})
+		wantError(t, err, copycat.ErrOutcomeUnknown)
+		check(t, db.Close(within(t, 2*time.Minute)))
+	})
 }

@@ -9,6 +9,7 @@ type options struct {
 	imports   bool
 	noDigest  bool
 	codec     any // a copycat.Codec of the type that WithCodec was called with
+	onChange  func(Changes)
 	placement []copycat.AllocationOption
 }
 
@@ -38,6 +39,13 @@ func WithCodec[C any](codec copycat.Codec[C]) Option { return func(o *options) {
 func WithPlacement(placement ...copycat.AllocationOption) Option {
 	return func(o *options) { o.placement = append(o.placement, placement...) }
 }
+
+// WithChangeHandler has handle called after each transaction that changes the local file, whichever process wrote, and
+// after a snapshot has replaced the file. Use it to invalidate a cache. The calls come one at a time, and begin during Open.
+//
+// handle returns before the writes that it reports return in this process, and before the reads that wait for them begin.
+// So it must be quick, and may call the database only to read with copycat.LocalRead. A key may be reported without having changed.
+func WithChangeHandler(handle func(Changes)) Option { return func(o *options) { o.onChange = handle } }
 
 // WithoutDigest turns the comparison of this copy with the others off. The comparison reads the whole database
 // before each snapshot, and changes wait for it.

@@ -36,6 +36,8 @@ type replica struct {
 	original atomic.Pointer[origin]
 	// superseded is set while the file is a copy of a history that the cluster has discarded.
 	superseded atomic.Bool
+	// lastFailure is the latest error that CopyCat retries, for an Open that runs out of time.
+	lastFailure atomic.Pointer[error]
 }
 
 func newReplica(cc copycat.CopyCat, name string, s *store, o options, apply applyFunc) *replica {
@@ -47,6 +49,8 @@ func (r *replica) start(ctx context.Context, cc copycat.CopyCat) (*copycat.Keepe
 	isEmpty, err := r.inspect()
 	if errors.Is(err, errNoCopy) && r.options.imports {
 		err = r.importFile(ctx, cc)
+	} else if err == nil {
+		err = r.store.ensureDigest(ctx)
 	}
 	// Only an empty file may create the structure. An empty structure in place of a lost one would replace the file.
 	if mayCreate := isEmpty && !r.options.imports; err == nil && !mayCreate {
@@ -61,13 +65,25 @@ func (r *replica) start(ctx context.Context, cc copycat.CopyCat) (*copycat.Keepe
 			keeper, err = r.keepOpen(ctx, cc)
 		}
 		if err != nil && ctx.Err() != nil {
-			return nil, fmt.Errorf("the file is empty, and no other process has imported a database: %w", ctx.Err())
+			err = ctx.Err()
+			if r.lastFailure.Load() == nil {
+				return nil, fmt.Errorf("the file is empty, and no other process has imported a database: %w", err)
+			}
 		}
 	}
-	if err == nil {
-		_ = copycat.RecordName(cc, r.owner.Name) // a name that is too long is not shown
+	if err != nil {
+		return nil, r.withLastFailure(ctx, err)
 	}
-	return keeper, err
+	_ = copycat.RecordName(cc, r.owner.Name) // a name that is too long is not shown
+	return keeper, nil
+}
+
+// withLastFailure adds to the error of a call whose context has ended what kept it waiting.
+func (r *replica) withLastFailure(ctx context.Context, err error) error {
+	if last := r.lastFailure.Load(); ctx.Err() != nil && last != nil && !errors.Is(err, *last) {
+		return fmt.Errorf("%w; the last failure was: %w", err, *last)
+	}
+	return err
 }
 
 func isAbsent(err error) bool {
@@ -87,8 +103,8 @@ func (r *replica) inspect() (isEmpty bool, err error) {
 		case stored.Owner != r.owner:
 			return fmt.Errorf("%w: the file is a copy of %q in cluster %s, and this node is in cluster %s%s",
 				copycat.ErrForeignPosition, stored.Owner.Name, stored.Owner.Cluster, r.owner.Cluster, copyRemedies)
-		case stored.Transaction != tx.ID():
-			return existingData("another program has written to this copy, or has compacted it" + copyRemedies)
+		case !stored.isFromLastCommit(tx):
+			return errWrittenBeside
 		}
 		return nil
 	})
@@ -152,19 +168,17 @@ func (r *replica) storedPosition() (p copycat.Position, err error) {
 	if r.original.Load() != nil || r.superseded.Load() {
 		return p, nil
 	}
-	err = r.store.read(func(tx *bolt.Tx) error {
-		stored, err := readMeta(tx)
-		if stored != nil {
-			p = stored.Position
-		}
-		return err
-	})
-	return p, err
+	stored, err := r.store.meta()
+	if err != nil || stored == nil {
+		return p, err
+	}
+	return stored.Position, nil
 }
 
 // logErrors returns when the subscription has ended.
 func (r *replica) logErrors(sub *copycat.Subscription) {
 	for err := range sub.Errors() {
+		r.lastFailure.Store(&err)
 		sub.Logger().Warn("a replicated bbolt database reports an error", "file", r.store.path, "cause", err)
 	}
 }

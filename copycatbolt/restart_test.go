@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	bolt "go.etcd.io/bbolt"
-
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
@@ -45,7 +43,7 @@ func awaitIdleDisk(t *testing.T) int {
 	return bytesRead(t)
 }
 
-func appendLine(tx *bolt.Tx, line []byte, _ copycat.Commit) (number uint64, err error) {
+func appendLine(tx *Tx, line []byte, _ copycat.Commit) (number uint64, err error) {
 	lines, err := tx.CreateBucketIfNotExists(itemsBucket)
 	if err == nil {
 		number, err = lines.NextSequence()

@@ -25,8 +25,8 @@ var errMalformed = fmt.Errorf("%w: the snapshot is malformed", ErrFormat)
 type loader struct {
 	from   *bufio.Reader
 	origin origin
-	path   [][]byte // the names of the buckets whose lists have begun and not ended
-	done   bool
+	open   []bucketPath // the buckets whose lists have begun and not ended, the top level first
+	sum    digest       // of what has been read
 }
 
 // newLoader reads the snapshot's head. No bytes at all are an empty database.
@@ -36,9 +36,10 @@ func newLoader(from io.Reader) (*loader, error) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	if l.done = len(head) == 0; l.done {
+	if len(head) == 0 {
 		return l, nil
 	}
+	l.open = []bucketPath{topLevel}
 	rest, isOurs := bytes.CutPrefix(head, []byte(snapshotMagic))
 	if !isOurs {
 		return nil, fmt.Errorf("%w: the structure holds no bbolt database, or one of a newer version of copycatbolt", ErrFormat)
@@ -48,39 +49,44 @@ func newLoader(from io.Reader) (*loader, error) {
 	return l, err
 }
 
-// load returns nil only if it has read the whole snapshot, whose checksum is verified at its end.
-func (l *loader) load(f *file) error {
-	for !l.done {
+// load returns the digest of the content. It succeeds only if it has read the whole snapshot, whose checksum is verified at its end.
+func (l *loader) load(f *file) (digest, error) {
+	for !l.isDone() {
 		err := f.write(l.loadSome)
 		if errors.Is(err, io.EOF) {
-			return io.ErrUnexpectedEOF
+			return 0, io.ErrUnexpectedEOF
 		}
 		if err != nil {
-			return err
+			return 0, err
 		}
 	}
 	_, err := l.from.ReadByte()
 	switch {
 	case err == nil:
-		return errMalformed
+		return 0, errMalformed
 	case errors.Is(err, io.EOF):
-		return nil
+		return l.sum, nil
 	}
-	return err
+	return 0, err
 }
+
+func (l *loader) isDone() bool { return len(l.open) == 0 }
+
+// path is that of the bucket whose list is being read.
+func (l *loader) path() bucketPath { return l.open[len(l.open)-1] }
 
 func (l *loader) loadSome(tx *bolt.Tx) error {
 	bucket := l.current(tx)
-	for size := 0; size < restoreStep && !l.done; size += recordOverhead {
+	for size := 0; size < restoreStep; size += recordOverhead {
 		kind, err := l.from.ReadByte()
 		if err != nil {
 			return err
 		}
 		if kind == recordEnd {
-			if l.done = len(l.path) == 0; !l.done {
-				l.path = l.path[:len(l.path)-1]
-				bucket = l.current(tx)
+			if l.open = l.open[:len(l.open)-1]; l.isDone() {
+				return nil
 			}
+			bucket = l.current(tx)
 			continue
 		}
 		key, err := l.readBytes(bolt.MaxKeySize)
@@ -91,6 +97,7 @@ func (l *loader) loadSome(tx *bolt.Tx) error {
 		switch kind {
 		case recordValue:
 			if value, err = l.readBytes(bolt.MaxValueSize); err == nil {
+				l.sum += valueDigest(l.path(), key, value)
 				err = bucket.Put(key, value)
 			}
 		case recordBucket:
@@ -109,7 +116,7 @@ func (l *loader) loadSome(tx *bolt.Tx) error {
 // current returns the bucket whose list is being read.
 func (l *loader) current(tx *bolt.Tx) *bolt.Bucket {
 	bucket := tx.Cursor().Bucket()
-	for _, name := range l.path {
+	for name := range l.path().names() {
 		bucket = bucket.Bucket(name)
 		bucket.FillPercent = restoreFill
 	}
@@ -126,7 +133,8 @@ func (l *loader) enter(parent *bolt.Bucket, name []byte) (*bolt.Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.path = append(l.path, name)
+	l.open = append(l.open, l.path().child(name))
+	l.sum += bucketDigest(l.path(), sequence)
 	bucket.FillPercent = restoreFill
 	return bucket, bucket.SetSequence(sequence)
 }

@@ -3,9 +3,11 @@ package copycatbolt
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
+	"sync"
 
 	bolt "go.etcd.io/bbolt"
 )
@@ -42,39 +44,58 @@ func writeSnapshot(w io.Writer, from origin, tx *bolt.Tx) error {
 	return writeContent(w, tx)
 }
 
+// streamSnapshot lets consume read a snapshot while it is written.
+func streamSnapshot(ctx context.Context, from origin, tx *bolt.Tx, consume func(io.Reader) error) error {
+	snapshot, w := io.Pipe()
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	defer func() { _ = snapshot.Close() }() // ends the writer; it never fails
+	writing.Go(func() {
+		_ = w.CloseWithError(catchCorruption(func() error { return writeSnapshot(contextWriter{ctx, w}, from, tx) }))
+	})
+	return consume(snapshot)
+}
+
 // writeContent writes all but MetaBucket. Equal databases give equal bytes, whatever their pages look like.
 func writeContent(w io.Writer, tx *bolt.Tx) error {
 	buffered := bufio.NewWriterSize(w, bufferSize)
-	if err := writeList(buffered, tx.Cursor(), MetaBucket); err != nil {
+	if err := writeList(buffered, tx.Cursor().Bucket(), MetaBucket); err != nil {
 		return err
 	}
 	return buffered.Flush()
 }
 
 // writeList checks only the last write of each record, because a bufio.Writer keeps its first error.
-func writeList(w *bufio.Writer, cursor *bolt.Cursor, skipped string) error {
+func writeList(w *bufio.Writer, b *bolt.Bucket, skipped string) error {
+	err := forEachInOrder(b, func(key, value []byte) error {
+		if string(key) == skipped {
+			return nil
+		}
+		if value != nil {
+			writeHead(w, recordValue, key, uint64(len(value)))
+			_, err := w.Write(value)
+			return err
+		}
+		nested := b.Bucket(key)
+		writeHead(w, recordBucket, key, nested.Sequence())
+		return writeList(w, nested, "")
+	})
+	if err != nil {
+		return err
+	}
+	return w.WriteByte(recordEnd)
+}
+
+// forEachInOrder is ForEach for a bucket that may be corrupt.
+func forEachInOrder(b *bolt.Bucket, each func(key, value []byte) error) error {
 	var previous []byte
-	for key, value := cursor.First(); key != nil; key, value = cursor.Next() {
+	return b.ForEach(func(key, value []byte) error {
 		if bytes.Compare(previous, key) >= 0 {
 			return fmt.Errorf("%w: the keys of a bucket are out of order", ErrCorrupt)
 		}
-		if previous = key; string(key) == skipped {
-			continue
-		}
-		var err error
-		if value != nil {
-			writeHead(w, recordValue, key, uint64(len(value)))
-			_, err = w.Write(value)
-		} else {
-			bucket := cursor.Bucket().Bucket(key)
-			writeHead(w, recordBucket, key, bucket.Sequence())
-			err = writeList(w, bucket.Cursor(), "")
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return w.WriteByte(recordEnd)
+		previous = key
+		return each(key, value)
+	})
 }
 
 func writeHead(w *bufio.Writer, kind byte, key []byte, number uint64) {

@@ -30,14 +30,12 @@ func loneMachine(t testing.TB, path string) *machine {
 }
 
 func (m *machine) mustApply(t testing.TB, first uint64, ops ...op) {
-	check(t, m.useLoaded(func(f *file) error { return f.applyAll(entryOf(t, first, ops...), m.apply) }))
+	check(t, m.ensureLoaded())
+	check(t, m.store.applyAll(entryOf(t, first, ops...), m.apply))
 }
 
 func (m *machine) content(t testing.TB) (content string) {
-	check(t, m.store.use(func(f *file) error {
-		content, _ = inspectFile(t, f)
-		return nil
-	}))
+	content, _ = inspectFile(t, m.store)
 	return content
 }
 
@@ -127,12 +125,9 @@ func TestLargeRestoreTakesSeveralTransactions(t *testing.T) {
 	snapshot := snapshotOfFile(t, path)
 	m := loneMachine(t, tempPath(t))
 	check(t, m.Restore(bytes.NewReader(snapshot)))
-	check(t, m.store.use(func(f *file) error {
-		if _, transactions := inspectFile(t, f); transactions < 6 {
-			t.Errorf("the file is at transaction %d", transactions)
-		}
-		return nil
-	}))
+	if _, transactions := inspectFile(t, m.store); transactions < 6 {
+		t.Errorf("the file is at transaction %d", transactions)
+	}
 	if !bytes.Equal(m.snapshot(t), snapshot) || m.StateSize() < int64(len(snapshot)) {
 		t.Errorf("the content differs, or its size %d is below the snapshot's", m.StateSize())
 	}

@@ -4,19 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"sync"
 
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/copycat-replication/copycat"
-)
-
-const (
-	restoringSuffix = ".restoring"
-	replacedSuffix  = ".replaced"
+	"github.com/copycat-replication/copycat/internal/sys/iolock"
 )
 
 // store owns the file at a path. A file that was replaced stays open until its last reader has finished, so a swap
@@ -26,6 +20,14 @@ type store struct {
 	life   context.Context // ends when close is called
 	end    context.CancelFunc
 	closed chan struct{} // when no file is open any more
+
+	onChange func(Changes) // may be nil
+
+	replacing chan struct{} // a mutex for the file that replaces the current one. Take it before writing
+
+	writing  iolock.Mutex    // held during a write transaction
+	uncopied *keySet         // the keys that a running Compact has yet to copy, or nil
+	retired  <-chan struct{} // closes with the handle that had the last failed sync
 
 	mu        sync.Mutex
 	current   *file // nil after close. The store counts as one of its users
@@ -41,7 +43,7 @@ func openStore(path string) (*store, error) {
 	if err := createIfEmpty(path); err != nil {
 		return nil, err
 	}
-	f, err := openFile(path, path, 0o600)
+	f, err := openFile(path)
 	if err != nil {
 		return nil, err
 	}
@@ -49,48 +51,15 @@ func openStore(path string) (*store, error) {
 		err = removeIfPresent(path + restoringSuffix)
 	}
 	if err != nil {
-		return nil, errors.Join(err, f.Close())
+		return nil, errors.Join(err, f.close())
 	}
+	return newStore(path, f), nil
+}
+
+func newStore(path string, f *file) *store {
 	f.users = 1
 	life, end := context.WithCancel(context.Background())
-	return &store{path: path, life: life, end: end, closed: make(chan struct{}), current: f, openFiles: 1}, nil
-}
-
-// createIfEmpty puts an empty database in place of a missing file, or one of zero bytes. bbolt would write it in place, and
-// a full disk or a crash would then leave a file that cannot be told from a user's corrupt database.
-func createIfEmpty(path string) error {
-	placeholder, err := openAs(path, path, 0o600)
-	if err != nil {
-		return err
-	}
-	defer abandon(placeholder)
-	opened, err := placeholder.Stat()
-	if err != nil || !opened.Mode().IsRegular() || opened.Size() > 0 {
-		return err
-	}
-	if err := tryLock(placeholder); err != nil {
-		return err
-	}
-	if path, err = filepath.EvalSymlinks(path); err != nil { // a rename would replace the link
-		return err
-	}
-	// Another process may have written or replaced the file before the lock was taken.
-	atPath, err := os.Stat(path)
-	if err != nil || !os.SameFile(opened, atPath) || atPath.Size() > 0 {
-		return err
-	}
-	f, err := writeAndRename(path, func(*file) error { return nil })
-	if err != nil {
-		return err
-	}
-	return f.Close()
-}
-
-func removeIfPresent(path string) error {
-	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return &store{path: path, life: life, end: end, closed: make(chan struct{}), replacing: make(chan struct{}, 1), current: f, openFiles: 1}
 }
 
 // use calls do with the current file, which stays open until do returns.
@@ -108,11 +77,23 @@ func (s *store) read(do func(*bolt.Tx) error) error {
 	return s.use(func(f *file) error { return f.read(do) })
 }
 
+// scan is read for a function that reads the whole file.
+func (s *store) scan(ctx context.Context, do func(*bolt.Tx) error) error {
+	return s.use(func(f *file) error {
+		return f.read(func(tx *bolt.Tx) error {
+			if err := f.prefetch(ctx, tx); err != nil {
+				return err
+			}
+			return do(tx)
+		})
+	})
+}
+
 func (s *store) acquire() (*file, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.current == nil {
-		return nil, fmt.Errorf("%s: %w", s.path, copycat.ErrClosed)
+		return nil, s.errClosed()
 	}
 	s.current.users++
 	return s.current, nil
@@ -126,91 +107,12 @@ func (s *store) release(f *file) {
 	if !isLast {
 		return
 	}
-	err := f.Close()
+	err := f.close()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closeErr = errors.Join(s.closeErr, err)
 	if s.openFiles--; s.openFiles == 0 {
 		close(s.closed)
-	}
-}
-
-// replace has fill write a new file, and swaps that in. With keepOld, the old file remains under another name.
-// After an error nothing has changed. After a success, call syncDirectory.
-func (s *store) replace(keepOld bool, fill func(*file) error) error {
-	locked, err := s.acquire() // its lock keeps other processes out, also if the store is closed meanwhile
-	if err != nil {
-		return err
-	}
-	defer s.release(locked)
-	next, err := writeAndRename(s.path, func(next *file) error {
-		if err := fill(next); err != nil || !keepOld {
-			return err
-		}
-		return s.linkReplaced()
-	})
-	if err != nil {
-		return err
-	}
-	s.install(next)
-	return nil
-}
-
-// writeAndRename has fill write a new database, and renames that to path. The caller holds the lock of the file at path.
-func writeAndRename(path string, fill func(*file) error) (*file, error) {
-	old, err := os.Stat(path)
-	if err != nil {
-		return nil, err
-	}
-	temporary := path + restoringSuffix
-	if err := removeIfPresent(temporary); err != nil {
-		return nil, err
-	}
-	next, err := openFile(temporary, path, 0o600)
-	if err != nil {
-		return nil, errors.Join(err, removeIfPresent(temporary))
-	}
-	if err = os.Chmod(temporary, old.Mode().Perm()); err == nil {
-		err = fill(next)
-	}
-	if err == nil {
-		err = os.Rename(temporary, path)
-	}
-	if err != nil {
-		return nil, errors.Join(err, next.Close(), os.Remove(temporary))
-	}
-	return next, nil
-}
-
-// linkReplaced gives the file a second name. An earlier file of that name may have lost changes that nobody has saved yet.
-func (s *store) linkReplaced() error {
-	current, err := os.Stat(s.path)
-	if err != nil {
-		return err
-	}
-	replaced := s.path + replacedSuffix
-	earlier, err := os.Lstat(replaced)
-	if err == nil {
-		if os.SameFile(current, earlier) { // an interrupted attempt has linked it
-			return nil
-		}
-		err = renameToNumbered(replaced)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return os.Link(s.path, replaced)
-}
-
-// renameToNumbered appends the lowest unused number to the name of a file.
-func renameToNumbered(path string) error {
-	for n := 1; ; n++ {
-		numbered := fmt.Sprintf("%s.%d", path, n)
-		if _, err := os.Lstat(numbered); errors.Is(err, fs.ErrNotExist) {
-			return os.Rename(path, numbered)
-		} else if err != nil {
-			return err
-		}
 	}
 }
 
@@ -226,13 +128,17 @@ func (s *store) install(next *file) {
 	s.release(unused)
 }
 
-func (s *store) syncDirectory() error {
-	dir, err := os.Open(filepath.Dir(s.path))
-	if err != nil {
-		return err
+// whileOpen returns a context that also ends when close is called.
+func (s *store) whileOpen(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(s.life, func() { cancel(copycat.ErrClosed) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
 	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
+
+func (s *store) errClosed() error { return fmt.Errorf("%s: %w", s.path, copycat.ErrClosed) }
 
 // close refuses new users, and waits for the others until ctx ends.
 func (s *store) close(ctx context.Context) error {

@@ -16,8 +16,6 @@ import (
 	"os"
 	"path/filepath"
 
-	bolt "go.etcd.io/bbolt"
-
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/bench/internal/boltload"
 	"github.com/copycat-replication/copycat/bench/internal/cli"
@@ -63,7 +61,7 @@ type member struct {
 // join does not tell the consumer of snapshots, so a run fails if a copy falls behind one.
 func join(ctx context.Context, place *remote.Place, l *load.Load, keys *boltload.Keys) (_ load.System, err error) {
 	m, consumer := &member{self: place.Self}, l.Consumer(place.Self, 0)
-	apply := func(tx *bolt.Tx, payload []byte, _ copycat.Commit) (uint64, error) {
+	apply := func(tx *copycatbolt.Tx, payload []byte, _ copycat.Commit) (uint64, error) {
 		tx.OnCommit(func() { consumer.Applied(payload) })
 		return keys.Put(tx, payload)
 	}

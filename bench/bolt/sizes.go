@@ -187,7 +187,7 @@ func serve(ctx context.Context, dir, region, peer string) error {
 		return err
 	}
 	defer cc.Shutdown()
-	db, err := copycatbolt.Open(ctx, cc, name, filepath.Join(dir, region+".db"), func(tx *bolt.Tx, value []byte, _ copycat.Commit) (uint64, error) {
+	db, err := copycatbolt.Open(ctx, cc, name, filepath.Join(dir, region+".db"), func(tx *copycatbolt.Tx, value []byte, _ copycat.Commit) (uint64, error) {
 		return new(boltload.Keys).Put(tx, value)
 	}, copycatbolt.WithImport())
 	if err != nil {

@@ -14,8 +14,6 @@ import (
 	"log"
 	"os"
 
-	bolt "go.etcd.io/bbolt"
-
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycatbolt"
 )
@@ -23,7 +21,7 @@ import (
 var linesBucket = []byte("lines")
 
 // appendLine runs on every copy, and its result goes to the caller of Propose.
-func appendLine(tx *bolt.Tx, line string, _ copycat.Commit) (number uint64, err error) {
+func appendLine(tx *copycatbolt.Tx, line string, _ copycat.Commit) (number uint64, err error) {
 	lines, err := tx.CreateBucketIfNotExists(linesBucket)
 	if err != nil {
 		return 0, err
@@ -65,7 +63,7 @@ func run(ctx context.Context) (err error) {
 		}
 		fmt.Printf("%d %q\n", number, input.Text())
 	}
-	return errors.Join(input.Err(), db.View(ctx, copycat.Linearizable, func(tx *bolt.Tx) error {
+	return errors.Join(input.Err(), db.Read(ctx, copycat.Linearizable, func(tx *copycatbolt.Tx) error {
 		if lines := tx.Bucket(linesBucket); lines != nil {
 			fmt.Println("lines in the journal:", lines.Sequence())
 		}

@@ -5,8 +5,6 @@ import (
 	"encoding/binary"
 	"flag"
 	"fmt"
-
-	bolt "go.etcd.io/bbolt"
 )
 
 var bucketName = []byte("values")
@@ -27,8 +25,19 @@ func (k *Keys) String() string {
 	return fmt.Sprintf("bbolt, %d random keys", *k)
 }
 
+// Tx is a transaction of bbolt or of copycatbolt.
+type Tx[B Bucket] interface {
+	CreateBucketIfNotExists(name []byte) (B, error)
+}
+
+// Bucket is a bucket of bbolt or of copycatbolt.
+type Bucket interface {
+	NextSequence() (uint64, error)
+	Put(key, value []byte) error
+}
+
 // Put stores a payload, and returns the bucket's next sequence number.
-func (k *Keys) Put(tx *bolt.Tx, payload []byte) (uint64, error) {
+func (k *Keys) Put[B Bucket](tx Tx[B], payload []byte) (uint64, error) {
 	bucket, err := tx.CreateBucketIfNotExists(bucketName)
 	if err != nil {
 		return 0, err

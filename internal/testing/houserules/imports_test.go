@@ -93,7 +93,7 @@ var allowed = map[string][]string{
 	"archive":             {"internal/catalog", "internal/fault", "internal/node", "internal/node/cluster/archiving", "internal/node/config/...", "internal/structure/...", "internal/vfs", "internal/grouppb", "raftgroup", "raftgroup/api", "wal"},
 	"archive/s3":          {"archive"},
 	"hashiraft":           {},
-	"copycatbolt":         {},
+	"copycatbolt":         {"internal/structure/roundtrip"},
 	"copycattest":         {"internal/node", "internal/node/creds/userkey", "internal/testing/virtual", "raftgroup", "raftgroup/api"},
 
 	// Rigs may import anything. The simulator covers the engine only, and the other two also drive released builds.

@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 	"unsafe"
 
 	bolt "go.etcd.io/bbolt"
@@ -15,14 +17,11 @@ import (
 )
 
 // emptyCopy is a copy without a cluster.
-func emptyCopy(t testing.TB) *file {
-	path := tempPath(t)
-	f, err := openFile(path, path, 0o600)
+func emptyCopy(t testing.TB) *store {
+	s, err := openScratchStore(tempPath(t))
 	check(t, err)
-	t.Cleanup(func() { check(t, f.Close()) })
-	f.NoSync = true
-	check(t, f.write(new(meta).write))
-	return f
+	t.Cleanup(func() { check(t, s.close(t.Context())) })
+	return s
 }
 
 // entryOf makes one log entry.
@@ -42,8 +41,8 @@ func adapt[C, R any](t testing.TB, apply Apply[C, R]) applyFunc {
 	return decodeAndApply(codec, apply)
 }
 
-func inspectFile(t testing.TB, f *file) (content string, transaction int) {
-	check(t, f.View(func(tx *bolt.Tx) error {
+func inspectFile(t testing.TB, s *store) (content string, transaction int) {
+	check(t, s.read(func(tx *bolt.Tx) error {
 		content, transaction = dump(tx), tx.ID()
 		return nil
 	}))
@@ -60,18 +59,18 @@ func TestRejectedChangesLeaveNothingAmongTheirNeighbours(t *testing.T) {
 	if content, after := inspectFile(t, f); content != "items#3{a=12 d=3}" || after != before+1 {
 		t.Errorf("%d transactions have left %q", after-before, content)
 	}
-	wantError(t, changes[1].rejection, ErrRejected, errRefused)
-	wantError(t, changes[2].rejection, ErrRejected, ErrPanicked)
-	wantError(t, changes[4].rejection, ErrRejected, ErrPanicked)
-	if text := changes[2].rejection.Error(); !strings.Contains(text, "boom") || !strings.Contains(text, "applyOp") {
+	wantError(t, changes[1].outcome.rejection, ErrRejected, errRefused)
+	wantError(t, changes[2].outcome.rejection, ErrRejected, ErrPanicked)
+	wantError(t, changes[4].outcome.rejection, ErrRejected, ErrPanicked)
+	if text := changes[2].outcome.rejection.Error(); !strings.Contains(text, "boom") || !strings.Contains(text, "applyOp") {
 		t.Errorf("the error lacks the panic's value or stack: %s", text)
 	}
-	if o := changes[3].outcome.(*outcome[opResult]); o.rejection != nil || o.result.Sequence != 2 || string(o.result.Previous) != "1" {
-		t.Errorf("the neighbour's outcome is %+v", o)
+	if r := resultOf[opResult](changes[3].outcome); changes[3].outcome.rejection != nil || r.Sequence != 2 || string(r.Previous) != "1" {
+		t.Errorf("the neighbour's result is %+v", r)
 	}
 }
 
-func TestManyRejectionsTakeLinearTimeAndFewCommits(t *testing.T) {
+func TestManyRejectionsTakeOneCallEachAndOneCommit(t *testing.T) {
 	const count = 2000
 	random := rand.New(rand.NewPCG(1, 2))
 	var ops, accepted []op
@@ -85,23 +84,24 @@ func TestManyRejectionsTakeLinearTimeAndFewCommits(t *testing.T) {
 		ops = append(ops, o)
 	}
 	f, calls := emptyCopy(t), 0
-	check(t, f.applyAll(entryOf(t, 1, ops...), adapt(t, func(tx *bolt.Tx, o op, c copycat.Commit) (opResult, error) {
+	_, before := inspectFile(t, f)
+	check(t, f.applyAll(entryOf(t, 1, ops...), adapt(t, func(tx *Tx, o op, c copycat.Commit) (opResult, error) {
 		calls++
 		return applyOp(tx, o, c)
 	})))
-	content, commits := inspectFile(t, f)
+	content, after := inspectFile(t, f)
 	if content != plainContent(t, plainFile(t, accepted...)) {
 		t.Error("the content is not that of the accepted changes")
 	}
-	if calls > 10*count || commits > count/20 {
-		t.Errorf("%d changes took %d calls and %d commits", count, calls, commits)
+	if calls != count || after != before+1 {
+		t.Errorf("%d changes took %d calls and %d commits", count, calls, after-before)
 	}
 }
 
 func TestEntryResumesAfterItsStoredPart(t *testing.T) {
 	ops := []op{{Key: "a", Value: "1"}, {Key: "a", Value: "x", Then: "reject"}, {Key: "a", Value: "2", Then: "new"}, {Key: "a", Value: "3"}}
 	f := emptyCopy(t)
-	err := f.applyAll(entryOf(t, 1, ops...), adapt(t, func(tx *bolt.Tx, o op, c copycat.Commit) (opResult, error) {
+	err := f.applyAll(entryOf(t, 1, ops...), adapt(t, func(tx *Tx, o op, c copycat.Commit) (opResult, error) {
 		r, err := applyOp(tx, o, c)
 		if o.Then == "new" {
 			err = fmt.Errorf("%w: %s", ErrUnknownChange, o.Then)
@@ -123,12 +123,12 @@ func TestEntryResumesAfterItsStoredPart(t *testing.T) {
 func TestMetaBucketIsOutOfApplysReach(t *testing.T) {
 	f := emptyCopy(t)
 	changes := entryOf(t, 1, "a", "list", MetaBucket, "clear", "b", "list")
-	check(t, f.applyAll(changes, adapt(t, func(tx *bolt.Tx, what string, _ copycat.Commit) (names []string, err error) {
+	check(t, f.applyAll(changes, adapt(t, func(tx *Tx, what string, _ copycat.Commit) (names []string, err error) {
 		if what != "list" && what != "clear" {
 			_, err = tx.CreateBucket([]byte(what))
 			return nil, err
 		}
-		err = tx.ForEach(func(name []byte, _ *bolt.Bucket) error {
+		err = tx.ForEach(func(name []byte, _ *Bucket) error {
 			names = append(names, string(name))
 			return nil
 		})
@@ -137,11 +137,11 @@ func TestMetaBucketIsOutOfApplysReach(t *testing.T) {
 		}
 		return names, err
 	})))
-	if listed := fmt.Sprint(changes[1].outcome.(*outcome[[]string]).result, changes[5].outcome.(*outcome[[]string]).result); listed != "[a] [b]" {
+	if listed := fmt.Sprint(resultOf[[]string](changes[1].outcome), resultOf[[]string](changes[5].outcome)); listed != "[a] [b]" {
 		t.Errorf("Apply saw %s", listed)
 	}
-	wantError(t, changes[2].rejection, ErrRejected, errMetaName)
-	check(t, f.View(func(tx *bolt.Tx) error {
+	wantError(t, changes[2].outcome.rejection, ErrRejected, errMetaName)
+	check(t, f.read(func(tx *bolt.Tx) error {
 		m, err := requireMeta(tx)
 		if err == nil && m.Applied != 6 {
 			t.Errorf("the file has %+v", m)
@@ -153,7 +153,7 @@ func TestMetaBucketIsOutOfApplysReach(t *testing.T) {
 func TestMoveBucketKeepsTheWritesOfEarlierChanges(t *testing.T) {
 	f := emptyCopy(t)
 	changes := entryOf(t, 1, op{Key: "a", Value: "1"}, op{Then: "move"}, op{Key: "b", Value: "2"})
-	check(t, f.applyAll(changes, adapt(t, func(tx *bolt.Tx, o op, c copycat.Commit) (opResult, error) {
+	check(t, f.applyAll(changes, adapt(t, func(tx *Tx, o op, c copycat.Commit) (opResult, error) {
 		if o.Then != "move" {
 			return applyOp(tx, o, c)
 		}
@@ -165,33 +165,48 @@ func TestMoveBucketKeepsTheWritesOfEarlierChanges(t *testing.T) {
 	}
 }
 
-func TestPanicsThatMayBeLocalAreNoRejections(t *testing.T) {
-	for name, misuse := range map[string]func(*bolt.Tx){
-		"write to the map": func(tx *bolt.Tx) { tx.Bucket(itemsBucket).Get([]byte("a"))[0]++ },
-		"commit":           func(tx *bolt.Tx) { _ = tx.Commit() },
-	} {
-		f := emptyCopy(t)
-		check(t, f.applyAll(entryOf(t, 1, op{Key: "a", Value: "1", Pad: 5000}), adapt(t, applyOp)))
-		err := f.applyAll(entryOf(t, 2, name), adapt(t, func(tx *bolt.Tx, _ string, _ copycat.Commit) (int, error) {
-			misuse(tx)
-			return 0, nil
-		}))
-		if !errors.Is(err, ErrCorrupt) || errors.Is(err, ErrRejected) {
-			t.Errorf("%s: %v", name, err)
+func TestApplyOwnsTheSlicesThatItGets(t *testing.T) {
+	f := emptyCopy(t)
+	check(t, f.applyAll(entryOf(t, 1, op{Key: "stored", Value: "1", Pad: 5000}), adapt(t, applyOp)))
+	check(t, f.applyAll(entryOf(t, 2, "written", "stored", "written"), adapt(t, func(tx *Tx, key string, c copycat.Commit) (int, error) {
+		items := tx.Bucket(itemsBucket)
+		if items.Get([]byte(key)) == nil {
+			return putKey(tx, key, c)
 		}
+		found, value := items.Cursor().Seek([]byte(key))
+		found[0]++
+		value[0]++
+		items.Get([]byte(key))[0]++
+		return 0, nil
+	})))
+	if content, _ := inspectFile(t, f); content != "items#1{stored=1 written=v}" {
+		t.Errorf("the file has %q", content)
 	}
 }
 
 func TestCorruptPageStopsTheCopy(t *testing.T) {
 	f := emptyCopy(t)
 	check(t, f.applyAll(entryOf(t, 1, op{Key: "a", Value: "1", Pad: 5000}), adapt(t, applyOp)))
-	check(t, f.View(func(tx *bolt.Tx) error {
-		overwrite(t, f.Path(), int(tx.Bucket(itemsBucket).Root())*f.Info().PageSize, bytes.Repeat([]byte{0xff}, 64))
+	check(t, f.read(func(tx *bolt.Tx) error {
+		overwrite(t, f.path, int(tx.Bucket(itemsBucket).Root())*tx.DB().Info().PageSize, bytes.Repeat([]byte{0xff}, 64))
 		return nil
 	}))
-	wantError(t, f.applyAll(entryOf(t, 2, op{Key: "a", Value: "2"}), adapt(t, applyOp)), ErrCorrupt)
+	recovering := func(tx *Tx, o op, c copycat.Commit) (opResult, error) {
+		defer func() { _ = recover() }()
+		return applyOp(tx, o, c)
+	}
+	for _, apply := range []Apply[op, opResult]{applyOp, recovering} {
+		wantError(t, f.applyAll(entryOf(t, 2, op{Key: "a", Value: "2"}), adapt(t, apply)), ErrCorrupt)
+	}
 	wantError(t, f.read(func(tx *bolt.Tx) error { return writeContent(&bytes.Buffer{}, tx) }), ErrCorrupt)
+	wantError(t, databaseOf(f).Read(t.Context(), copycat.LocalRead, func(tx *Tx) error {
+		tx.Bucket(itemsBucket).Get([]byte("a"))
+		return nil
+	}), ErrCorrupt)
 }
+
+// databaseOf serves the calls that need no cluster.
+func databaseOf(s *store) *Database { return &Database{replica: &replica{store: s}} }
 
 type conflictError struct{ current []byte }
 
@@ -213,18 +228,18 @@ func TestResultsDoNotReferToTheMemoryMap(t *testing.T) {
 	f := emptyCopy(t)
 	check(t, f.applyAll(entryOf(t, 1, op{Key: "a", Value: "old", Pad: 5000}), adapt(t, applyOp)))
 	changes := entryOf(t, 2, "read")
-	check(t, f.applyAll(changes, adapt(t, func(tx *bolt.Tx, _ string, _ copycat.Commit) (result, error) {
+	check(t, f.applyAll(changes, adapt(t, func(tx *Tx, _ string, _ copycat.Commit) (result, error) {
 		v := tx.Bucket(itemsBucket).Get([]byte("a"))[:3]
 		ring := &node{value: v}
 		ring.next = ring
 		byName := map[string][]byte{unsafe.String(&v[0], 3): v}
 		return result{List: [][]byte{v}, ByName: byName, Any: node{value: v}, Array: [1][]byte{v}, ring: ring}, errors.Join(errRefused, &conflictError{v})
 	})))
-	check(t, f.Close()) // from here on, a reference into the map would crash the test
+	check(t, f.close(t.Context())) // from here on, a reference into the map would crash the test
 
-	o := changes[0].outcome.(*outcome[result])
+	o := changes[0].outcome
 	conflict, _ := errors.AsType[*conflictError](o.rejection)
-	r := o.result
+	r := resultOf[result](o)
 	for i, v := range [][]byte{r.List[0], r.ByName["old"], r.Any.(node).value, r.Array[0], r.ring.next.value, conflict.current} {
 		if string(v) != "old" {
 			t.Errorf("value %d is %q", i, v)
@@ -261,52 +276,44 @@ func TestChangeWithAnUnknownFieldIsNotApplied(t *testing.T) {
 	}
 }
 
-func TestCheckFindsWhatDependsOnTheTransaction(t *testing.T) {
+func TestCheckFindsWhatDiffersBetweenCopies(t *testing.T) {
 	var buffer []byte
+	calls := 0
 	for name, c := range map[string]struct {
-		apply func(b *bolt.Bucket, key []byte) (int, error)
+		apply func(b *Bucket, key []byte) (int, error)
 		want  error
 	}{
-		"sound": {func(b *bolt.Bucket, key []byte) (int, error) {
-			if b.Get(key) != nil {
-				return 0, errRefused
-			}
-			return 1, b.Put(key, []byte{})
-		}, nil},
-		"nil value": {func(b *bolt.Bucket, key []byte) (int, error) {
+		"nil value": {func(b *Bucket, key []byte) (int, error) {
 			if b.Get(key) != nil {
 				return 0, errRefused
 			}
 			return 1, b.Put(key, nil)
 		}, nil},
-		"reused buffer": {func(b *bolt.Bucket, key []byte) (int, error) {
+		"reused buffer": {func(b *Bucket, key []byte) (int, error) {
 			buffer = append(buffer[:0], key...)
 			return 0, b.Put(key, buffer)
 		}, nil},
-		"Next after Delete": {func(b *bolt.Bucket, key []byte) (deleted int, err error) {
-			if string(key) != "c" {
-				return 0, b.Put(key, key)
-			}
-			c := b.Cursor()
-			for k, _ := c.First(); k != nil && err == nil; k, _ = c.Next() {
-				deleted, err = deleted+1, c.Delete()
-			}
-			return deleted, err
+		"stats":  {func(b *Bucket, key []byte) (int, error) { return b.Stats().KeyN, b.Put(key, key) }, nil},
+		"chance": {func(b *Bucket, key []byte) (int, error) { return 0, b.Put(key, fmt.Append(nil, rand.Int())) }, copycat.ErrDiverged},
+		"clock":  {func(b *Bucket, key []byte) (int, error) { return 0, b.Put(key, fmt.Append(nil, time.Now().Unix())) }, copycat.ErrDiverged},
+		"variable": {func(*Bucket, []byte) (int, error) {
+			calls++
+			return calls, nil
 		}, copycat.ErrDiverged},
-		"stats":  {func(b *bolt.Bucket, key []byte) (int, error) { return b.Stats().KeyN, b.Put(key, key) }, copycat.ErrDiverged},
-		"chance": {func(b *bolt.Bucket, key []byte) (int, error) { return 0, b.Put(key, fmt.Append(nil, rand.Int())) }, copycat.ErrDiverged},
-		"panic":  {func(b *bolt.Bucket, key []byte) (int, error) { return int(key[5]), nil }, ErrPanicked},
+		"panic": {func(b *Bucket, key []byte) (int, error) { return int(key[5]), nil }, ErrPanicked},
 	} {
-		err := Check(func(tx *bolt.Tx, key string, _ copycat.Commit) (int, error) {
-			b, err := tx.CreateBucketIfNotExists(itemsBucket)
-			if err != nil {
-				return 0, err
+		synctest.Test(t, func(t *testing.T) {
+			err := Check(func(tx *Tx, key string, _ copycat.Commit) (int, error) {
+				b, err := tx.CreateBucketIfNotExists(itemsBucket)
+				if err != nil {
+					return 0, err
+				}
+				return c.apply(b, []byte(key))
+			}, []string{"a", "b", "a", "c"})
+			if !errors.Is(err, c.want) {
+				t.Errorf("%s: got %v, want %v", name, err, c.want)
 			}
-			return c.apply(b, []byte(key))
-		}, []string{"a", "b", "a", "c"})
-		if !errors.Is(err, c.want) {
-			t.Errorf("%s: got %v, want %v", name, err, c.want)
-		}
+		})
 	}
 }
 

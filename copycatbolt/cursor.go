@@ -1,0 +1,88 @@
+package copycatbolt
+
+// Cursor iterates over the keys of a bucket in order. A method that moves it returns a key and its value, or a nil key if
+// there is none. The value of a nested bucket is nil.
+//
+// Its position is a key, so you may write to the bucket at any time: Next and Prev go to the nearest key that exists then.
+// If they find none, the cursor stays where it is.
+type Cursor struct {
+	bucket *Bucket
+	walker walker
+	place  place
+	key    []byte
+}
+
+// place says how a cursor's position relates to its key.
+type place int
+
+const (
+	unplaced  place = iota
+	atKey           // which may have been deleted since
+	beforeKey       // a search has found nothing from there on
+)
+
+// smallestKey sorts before all other keys, because bbolt has no empty one.
+var smallestKey = []byte{0}
+
+// Bucket returns the cursor's bucket.
+func (c *Cursor) Bucket() *Bucket { return c.bucket }
+
+// First moves to the first key.
+func (c *Cursor) First() (key, value []byte) { return c.lend(c.first()) }
+
+// Last moves to the last key.
+func (c *Cursor) Last() (key, value []byte) { return c.lend(c.seek(start{direction: backward})) }
+
+// Seek moves to a key, or to the next greater one. If there is none, Prev then returns the last key.
+func (c *Cursor) Seek(seek []byte) (key, value []byte) {
+	if len(seek) == 0 {
+		return c.First()
+	}
+	return c.lend(c.seek(start{key: c.bucket.tx.arena.clone(seek), inclusive: true}))
+}
+
+// Next moves to the next key.
+func (c *Cursor) Next() (key, value []byte) { return c.lend(c.step(forward)) }
+
+// Prev moves to the previous key.
+func (c *Cursor) Prev() (key, value []byte) { return c.lend(c.step(backward)) }
+
+// Delete removes the key at the cursor, which stays there. It fails with ErrIncompatibleValue for a nested bucket.
+func (c *Cursor) Delete() error {
+	if c.place != atKey {
+		return c.bucket.checkWritable()
+	}
+	return c.bucket.Delete(c.key)
+}
+
+func (c *Cursor) first() entry { return c.seek(start{key: smallestKey, inclusive: true}) }
+
+func (c *Cursor) seek(from start) entry {
+	if !c.bucket.isReadable() {
+		return entry{}
+	}
+	if c.place, c.key = beforeKey, from.key; from.key == nil {
+		c.key = smallestKey
+	}
+	return c.arrive(c.walker.seek(from))
+}
+
+func (c *Cursor) step(d direction) entry {
+	if c.place == unplaced || !c.bucket.isReadable() {
+		return entry{}
+	}
+	from := start{direction: d, key: c.key, inclusive: c.place == beforeKey && d == forward}
+	return c.arrive(c.walker.step(from))
+}
+
+// arrive moves to the result of a search, if there is one.
+func (c *Cursor) arrive(found entry) entry {
+	if found.exists() {
+		c.place, c.key = atKey, found.key
+	}
+	return found
+}
+
+func (c *Cursor) lend(e entry) (key, value []byte) {
+	return c.bucket.tx.lend(e.key), c.bucket.tx.lend(e.value)
+}
