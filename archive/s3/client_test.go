@@ -5,6 +5,7 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -54,6 +55,25 @@ func TestBare404MeansAnObjectOnlyWhereOneWasNamed(t *testing.T) {
 		if _, err := store.List(t.Context(), "", ""); !errors.Is(err, ErrNoBucket) {
 			t.Errorf("list in the region %q: %v", region, err)
 		}
+	}
+}
+
+// The SDK signs the path as it sends it, and the server signs it with all reserved characters escaped.
+func TestBucketOfATenantIsEscapedInThePath(t *testing.T) {
+	var paths []string
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		paths = append(paths, r.URL.EscapedPath())
+		_, _ = io.WriteString(w, "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>")
+	}))
+	defer server.Close()
+	store, err := New(Config{Bucket: "team:archive", Prefix: "a:b", Endpoint: server.URL, Region: "default", AccessKeyID: "id", SecretAccessKey: secret})
+	if err != nil {
+		t.Fatal(err)
+	}
+	created := store.Create(t.Context(), "x", []byte("data"))
+	_, listed := store.List(t.Context(), "", "")
+	if want := []string{"/team%3Aarchive/a%3Ab/x", "/team%3Aarchive"}; created != nil || listed != nil || !slices.Equal(paths, want) {
+		t.Errorf("paths %q, want %q; errors: %v, %v", paths, want, created, listed)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go/auth"
+	"github.com/aws/smithy-go/encoding/httpbinding"
 	endpoints "github.com/aws/smithy-go/endpoints"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 )
@@ -39,7 +40,8 @@ func newServer(endpoint *url.URL, c Config) *server {
 	if inHost {
 		bucket.Host = c.Bucket + "." + bucket.Host
 	} else {
-		bucket.Path = "/" + c.Bucket
+		// The path is signed as it is sent, and SigV4 escapes every reserved character, such as the colon of Ceph's TENANT:BUCKET.
+		bucket.Path, bucket.RawPath = "/"+c.Bucket, "/"+httpbinding.EscapePath(c.Bucket, true)
 	}
 	return &server{bucket: bucket, isGlobal: endpoint.Hostname() == globalHost}
 }
