@@ -4,7 +4,7 @@ package userkey
 
 import "os"
 
-// checkPrivate accepts every file. On Windows it inherits the access list of the user's profile.
-func checkPrivate(*os.File) error { return nil }
+// makePrivate accepts every file. On Windows it inherits the access list of the user's profile.
+func makePrivate(*os.File) error { return nil }
 
 func checkMayCreate(string) error { return nil }

@@ -10,8 +10,12 @@ import (
 	"syscall"
 )
 
-// checkPrivate refuses a file whose content another user may know.
-func checkPrivate(f *os.File) error {
+// othersAccess has the permission bits of the file's group and of all users.
+const othersAccess fs.FileMode = 0o077
+
+// makePrivate takes other users' access away from a file of this user. Kubernetes' fsGroup grants it at each mount.
+// It refuses another user's file, and a file whose mode cannot be changed.
+func makePrivate(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
 		return err
@@ -19,8 +23,14 @@ func checkPrivate(f *os.File) error {
 	if uid := owner(info); uid != os.Geteuid() {
 		return fmt.Errorf("it belongs to another user (uid %d), so HOME or XDG_CONFIG_HOME may be that user's", uid)
 	}
-	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return fmt.Errorf("its mode is %04o instead of 0600, which opens it to other users", mode)
+	if mode := info.Mode().Perm(); mode&othersAccess != 0 {
+		_ = f.Chmod(mode &^ othersAccess) // a file system without modes reports success, so only the result counts
+		if info, err = f.Stat(); err != nil {
+			return err
+		}
+	}
+	if mode := info.Mode().Perm(); mode&othersAccess != 0 {
+		return fmt.Errorf("its mode is %04o, which opens it to other users, and cannot be changed to 0600", mode)
 	}
 	return nil
 }

@@ -128,9 +128,6 @@ func decode(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer func() { _ = f.Close() }() // it was only read
-	if err := checkPrivate(f); err != nil {
-		return nil, err
-	}
 	content, err := io.ReadAll(io.LimitReader(f, maxFile))
 	if err != nil {
 		return nil, err
@@ -139,7 +136,11 @@ func decode(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nodeconfig.DecodeClusterKey(text)
+	key, err := nodeconfig.DecodeClusterKey(text)
+	if err != nil {
+		return nil, err
+	}
+	return key, makePrivate(f) // last, because the path may be a link to a file that is no key
 }
 
 // create links a complete file into place, so that processes which start together agree on one key.
@@ -156,7 +157,7 @@ func create(path string) error {
 	}
 	defer func() { _ = os.Remove(f.Name()) }() // nothing reads a leftover
 	_, err = fmt.Fprintln(f, hex.EncodeToString(processKey()))
-	if err = errors.Join(err, checkPrivate(f), f.Sync(), f.Close()); err != nil { // some file systems have no modes
+	if err = errors.Join(err, makePrivate(f), f.Sync(), f.Close()); err != nil { // some file systems have no modes
 		return fmt.Errorf("create %s: %w", path, err)
 	}
 	if err := os.Link(f.Name(), path); !errors.Is(err, fs.ErrExist) {

@@ -113,13 +113,11 @@ func TestUnusableFileIsNamed(t *testing.T) {
 		return func(path string) error { return errors.Join(os.Remove(path), with(path)) }
 	}
 	cases := map[string]func(path string) error{
-		"empty":           func(path string) error { return os.Truncate(path, 0) },
-		"cut off":         func(path string) error { return os.Truncate(path, 21) },
-		"other content":   func(path string) error { return os.WriteFile(path, []byte("not: a key!"), 0o600) },
-		"open to a group": func(path string) error { return syscall.Chmod(path, 0o640) },
-		"open to all":     func(path string) error { return syscall.Chmod(path, 0o604) },
-		"a pipe":          replace(func(path string) error { return syscall.Mkfifo(path, 0o600) }),
-		"a broken link":   replace(func(path string) error { return os.Symlink("nowhere", path) }),
+		"empty":         func(path string) error { return os.Truncate(path, 0) },
+		"cut off":       func(path string) error { return os.Truncate(path, 21) },
+		"other content": func(path string) error { return os.WriteFile(path, []byte("not: a key!"), 0o600) },
+		"a pipe":        replace(func(path string) error { return syscall.Mkfifo(path, 0o600) }),
+		"a broken link": replace(func(path string) error { return os.Symlink("nowhere", path) }),
 	}
 	if os.Geteuid() == 0 {
 		cases["of another user"] = func(path string) error { return os.Chown(path, 65534, 65534) }
@@ -133,6 +131,33 @@ func TestUnusableFileIsNamed(t *testing.T) {
 		if _, err := Get(); !errors.Is(err, fault.ErrConfig) || !strings.Contains(err.Error(), path) {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+// Kubernetes' fsGroup adds the group's access to each file of a volume.
+func TestOwnKeyFileIsMadePrivate(t *testing.T) {
+	path := newHome(t)
+	first := get(t)
+	for _, mode := range []os.FileMode{0o660, 0o640, 0o604} {
+		must(t, os.Chmod(path, mode))
+		key := get(t)
+		info, err := os.Stat(path)
+		must(t, err)
+		if key.Unshared != nil || !bytes.Equal(key.Bytes, first.Bytes) || info.Mode() != 0o600 {
+			t.Errorf("from mode %v: unshared: %v, mode %v, or the key differs", mode, key.Unshared, info.Mode())
+		}
+	}
+}
+
+func TestFileThatIsNoKeyKeepsItsMode(t *testing.T) {
+	path := newHome(t)
+	write(t, path, "not: a key!")
+	must(t, os.Chmod(path, 0o644))
+	_, refused := Get()
+	info, err := os.Stat(path)
+	must(t, err)
+	if refused == nil || info.Mode() != 0o644 {
+		t.Errorf("mode %v, error %v", info.Mode(), refused)
 	}
 }
 
