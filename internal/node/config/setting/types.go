@@ -80,21 +80,45 @@ func Number[T integer](name string, to *T, usage string) Setting {
 
 // Size is a setting for a number of bytes with an optional unit.
 func Size[T integer](name string, to *T, usage string) Setting {
-	return typed(name, to, usage, "a size such as 64MiB", func(text string) (T, error) {
-		if strings.Contains(text, ",") { // humanize would read 1,5MB as 15MB
-			return 0, strconv.ErrSyntax
+	return typed(name, to, usage, expectedSize, parseSize[T])
+}
+
+// Bandwidth is a setting for bytes per second. It refuses a unit that may mean bits, in which networks are measured.
+func Bandwidth[T integer](name string, to *T, usage string) Setting {
+	return typed(name, to, usage, expectedSize, func(text string) (T, error) {
+		match := bitUnit.FindStringSubmatch(text)
+		if match == nil {
+			return parseSize[T](text)
 		}
-		n, err := humanize.ParseBytes(text)
-		switch {
-		case err != nil:
-		case thousands.MatchString(text):
-			digits := strings.Replace(text, ".", "", 1)
-			err = usertext.Ambiguous(fmt.Sprintf("%s is ambiguous: write %s or %d", text, digits, n))
-		case fractionOfBytes.MatchString(text):
-			err = usertext.Ambiguous(fmt.Sprintf("%s has a fraction of a byte: add a unit such as MiB or GiB, or write %d", usertext.Quote(text), n))
+		number, err := strconv.ParseFloat(match[1], 64)
+		if err != nil {
+			return 0, err
 		}
-		return narrow[T](n, err)
+		unit := strings.Replace(strings.ToUpper(match[2]), "I", "i", 1) + "B"
+		return 0, usertext.Ambiguous(fmt.Sprintf("%s may mean bits, and the setting takes bytes per second: write %s for bytes, or %s for as many bits",
+			usertext.Quote(text), match[1]+unit, strconv.FormatFloat(number/8, 'f', -1, 64)+unit))
 	})
+}
+
+const expectedSize = "a size such as 64MiB"
+
+// bitUnit captures the number and the unit's prefix of a text such as 100Mb, 1Gbit/s or 100Mbps.
+var bitUnit = regexp.MustCompile(`^([\d.]+)\s*((?i:[kmgt]i?)?)(?:b|(?i:bits?))(?:ps|/s)?$`)
+
+func parseSize[T integer](text string) (T, error) {
+	if strings.Contains(text, ",") { // humanize would read 1,5MB as 15MB
+		return 0, strconv.ErrSyntax
+	}
+	n, err := humanize.ParseBytes(text)
+	switch {
+	case err != nil:
+	case thousands.MatchString(text):
+		digits := strings.Replace(text, ".", "", 1)
+		err = usertext.Ambiguous(fmt.Sprintf("%s is ambiguous: write %s or %d", text, digits, n))
+	case fractionOfBytes.MatchString(text):
+		err = usertext.Ambiguous(fmt.Sprintf("%s has a fraction of a byte: add a unit such as MiB or GiB, or write %d", usertext.Quote(text), n))
+	}
+	return narrow[T](n, err)
 }
 
 // thousands matches a number whose point may separate thousands, since bytes have no fractions.

@@ -2,6 +2,7 @@ package setting
 
 import (
 	"flag"
+	"strings"
 	"testing"
 	"time"
 
@@ -21,6 +22,31 @@ func TestSizeWithAFractionNeedsAUnit(t *testing.T) {
 		err := Size("size", &got, "").Parse(text)
 		if got != want.bytes || usertext.IsAmbiguous(err) != want.ambiguous || err != nil && !want.ambiguous {
 			t.Errorf("%q: got %d and %v, want %+v", text, got, err, want)
+		}
+	}
+}
+
+func TestBandwidthRefusesUnitsThatMayMeanBits(t *testing.T) {
+	t.Parallel()
+	for text, spellings := range map[string][2]string{
+		"100Mb": {"100MB", "12.5MB"}, "100 mb": {"100MB", "12.5MB"}, "64Mib": {"64MiB", "8MiB"}, "1Gbit/s": {"1GB", "0.125GB"},
+		"100Mbps": {"100MB", "12.5MB"}, "100MBit": {"100MB", "12.5MB"}, "8000000b": {"8000000B", "1000000B"},
+	} {
+		var got int64
+		err := Bandwidth("rate", &got, "").Parse(text)
+		if !usertext.IsAmbiguous(err) || !strings.Contains(err.Error(), "write "+spellings[0]+" for bytes, or "+spellings[1]+" ") {
+			t.Errorf("%q: %v", text, err)
+		}
+		for _, advised := range spellings {
+			if err := Bandwidth("rate", &got, "").Parse(advised); err != nil {
+				t.Errorf("%q: %v", advised, err)
+			}
+		}
+	}
+	for text, want := range map[string]int64{"100MB": 100e6, "64MiB": 64 << 20, "64Mi": 64 << 20, "100M": 100e6, "1000000": 1e6} {
+		var got int64
+		if err := Bandwidth("rate", &got, "").Parse(text); err != nil || got != want {
+			t.Errorf("%q: got %d and %v", text, got, err)
 		}
 	}
 }
