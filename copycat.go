@@ -293,14 +293,17 @@ type CopyCat interface {
 	//     waits. If several nodes stop together, it also waits that long for a crashed node whose return would save a
 	//     quorum. If a structure loses its quorum anyway, the log names it, and you must keep the node's disk. An
 	//     ordinary restart moves no votes.
+	//   - If a snapshot is due and no other node has a subscriber, Shutdown lets a subscriber here produce it, so that a
+	//     program that runs only briefly does not replay a longer log at each start. It waits up to two seconds if other
+	//     nodes run, and gives up on a subscriber that takes no change for a second.
 	//   - If this node leads a structure that is about to get its third voter, Shutdown waits up to five seconds for that voter.
 	//   - If voters are in distant data centers, it takes up to a second to transfer this node's leaderships.
 	//   - If it is pinging a node that does not answer, it waits for that ping to time out.
 	//   - If an error channel has unread errors, it waits for them to be read. That takes a second if nobody reads, and
 	//     some seconds at most.
 	//
-	// Shutdown does not wait for a loop to work off its last commits, or for a SnapshotProvider that blocks. It also does
-	// not wait for the rest of a snapshot that is being loaded: that call of the SnapshotConsumer returns ErrClosed.
+	// Otherwise Shutdown does not wait for a loop to work off its last commits, or for a SnapshotProvider that blocks. It
+	// does not wait for the rest of a snapshot that is being loaded: that call of the SnapshotConsumer returns ErrClosed.
 	Shutdown()
 }
 

@@ -81,3 +81,42 @@ func TestSmallPutsDoNotResendALargeMap(t *testing.T) {
 		}
 	})
 }
+
+// A program that runs for less time than a snapshot takes must not replay a longer log at each start.
+func TestShortProgramReplaysABoundedLog(t *testing.T) {
+	const due, each = 40, 30
+	for name, c := range map[string]struct {
+		nodes   int
+		writing time.Duration
+		isKill  bool
+	}{
+		"alone":                {nodes: 1},
+		"alone, slow snapshot": {nodes: 1, writing: 5 * time.Second},
+		"alone, killed":        {nodes: 1, isKill: true},
+		"the only subscriber":  {nodes: 3, writing: 500 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			configure := func(_ int, cfg *copycat.Config) { cfg.SnapshotEntries = due }
+			virtual.Run(t, virtual.Options{Nodes: c.nodes, Configure: configure}, func(t *testing.T, cluster *virtual.Cluster) {
+				cluster.DelaySnapshots(c.writing)
+				for run := range uint64(6) {
+					counter := modelrig.Must(value.OpenCounter(t.Context(), cluster.Node(0), "counter"))(t)
+					s, _ := cluster.Node(0).DataStructureStatus(copycat.NamedID("counter"))
+					if replayed := run*each - s.Snapshot; replayed >= due+each {
+						t.Fatalf("start %d replays %d changes", run, replayed)
+					}
+					for range each {
+						modelrig.Must(counter.Add(t.Context(), 1))(t)
+					}
+					if c.isKill {
+						time.Sleep(400 * time.Millisecond) // less than the leader's pause between two checks
+						cluster.Kill(0)
+					} else {
+						cluster.Shutdown(0)
+					}
+					cluster.Restart(0)
+				}
+			})
+		})
+	}
+}

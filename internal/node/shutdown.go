@@ -88,6 +88,9 @@ func (n *Node) finishServing(ctx context.Context) {
 		n.stopServing(ctx)
 	}
 	n.farewells.finish(ctx, farewellLimit)
+	if n.isOrderly() {
+		n.finishSnapshots(ctx)
+	}
 	if n.wired.Load() && !n.farewells.skipped.Load() {
 		n.host.AwaitGrowth(ctx, n.countAnsweringVoters)
 	}

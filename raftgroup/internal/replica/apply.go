@@ -65,6 +65,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 	case grouplog.KindSessionOpen:
 		g.noteSessionOpened(o.Index)
 		g.sessions.onSessionOpen(g, o)
+		g.leader.onNewSubscriber(g, o)
 		if g.timing != nil {
 			g.timing.leases.Opened()
 		}

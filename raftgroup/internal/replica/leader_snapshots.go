@@ -6,6 +6,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/hostenv"
 	"github.com/copycat-replication/copycat/raftgroup/internal/rebalance"
 	"github.com/copycat-replication/copycat/raftgroup/internal/snapkeeper"
@@ -55,6 +56,14 @@ func (d *leaderDuties) requestSnapshot(g *Replica, nodes []api.Node) {
 	}
 	g.host.Files.NoteRequest(g.now)
 	g.carryOut(d.requests.Send(&g.snaps, producer, turn, g.lastIndex, g.now))
+}
+
+// onNewSubscriber requests a snapshot that has waited for a producer. The subscriber's process may end before the leader's
+// next periodic check, and so may the process after it.
+func (d *leaderDuties) onNewSubscriber(g *Replica, opened *grouplog.Outcome) {
+	if opened.OK && opened.Index > g.rn.startCommit && g.leadsNow() {
+		d.requestSnapshot(g, g.host.LiveNodes())
+	}
 }
 
 func (g *Replica) patience() snapkeeper.Patience {

@@ -33,9 +33,22 @@ func (c Candidates) withReplica(st *grouplog.State) []api.Node {
 
 // trustedSessions lists the live sessions whose snapshot the group would adopt, oldest first.
 func trustedSessions(st *grouplog.State) []*grouplog.Session {
-	return slices.DeleteFunc(st.Sessions.Sorted(), func(s *grouplog.Session) bool {
-		return s.IsProxy() || st.Digests.IsOutvoted(s.ID) || st.NeedsWitness(s.ID)
-	})
+	return slices.DeleteFunc(st.Sessions.Sorted(), func(s *grouplog.Session) bool { return !IsTrusted(st, s.ID) })
+}
+
+// IsTrusted reports whether a session is live, and the group would adopt its snapshot.
+func IsTrusted(st *grouplog.State, session uint64) bool {
+	s := st.Sessions.Live[session]
+	return s != nil && !s.IsProxy() && !st.Digests.IsOutvoted(session) && !st.NeedsWitness(session)
+}
+
+// NeedsLastSnapshot reports whether a node that shuts down should produce a snapshot first: one is due, it cannot be
+// postponed, and none of the other live nodes runs a producer.
+func NeedsLastSnapshot(st *grouplog.State, self id.Node, nodes []api.Node) bool {
+	if !st.SnapshotDue() || st.MayPostponeSnapshot(st.Announced.Ref.Size) {
+		return false
+	}
+	return !slices.ContainsFunc(trustedSessions(st), func(s *grouplog.Session) bool { return s.Node != self && isRunning(s, nodes) })
 }
 
 // isRunning reports whether a session's process is among the nodes.

@@ -85,3 +85,13 @@ func TestSessionThatHasMovedUpIsNotSkipped(t *testing.T) {
 		t.Errorf("asked %v, want %v", asked, want)
 	}
 }
+
+func TestLastProducerOwesADueSnapshot(t *testing.T) {
+	s := newScript(t, "aaa", 1)
+	all := s.candidates().Nodes
+	alone := all[:1]
+	s.check(!NeedsLastSnapshot(s.state(), s.id, alone), "no snapshot is due")
+	s.writeEmptyChanges(int(s.state().Options.SnapshotEntries))
+	s.check(NeedsLastSnapshot(s.state(), s.id, alone), "no other producer runs")
+	s.check(!NeedsLastSnapshot(s.state(), s.id, all), "another node can produce it")
+}

@@ -133,8 +133,11 @@ func (m *machine) acceptInvitation(r *rendezvous) bool {
 
 // IsProducing reports whether the subscriber is computing a digest, or is capturing or writing any snapshot.
 func (p Port) IsProducing() bool {
-	return p.s.obstacles.capturing.Load() || p.s.machine != nil && p.s.machine.writing.Load()
+	return p.s.obstacles.capturing.Load() || p.IsWriting()
 }
+
+// IsWriting reports whether a state machine's snapshot is being written.
+func (p Port) IsWriting() bool { return p.s.machine != nil && p.s.machine.writing.Load() }
 
 // Progress returns a number that changes whenever the subscriber takes a change.
 func (p Port) Progress() uint64 {
