@@ -3,7 +3,7 @@ module github.com/copycat-replication/copycat/hashiraft
 go 1.27.0
 
 require (
-	github.com/copycat-replication/copycat v0.0.0-20270109185411-131bc973571a
+	github.com/copycat-replication/copycat v0.0.0-20270109223356-07424b667410
 	github.com/hashicorp/raft v1.7.3
 )
 

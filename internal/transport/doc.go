@@ -95,7 +95,7 @@
 // A node's gossip may share the listener, and its program may supply the listener and the dialer (singleport.go).
 // Gossip's connections are told apart before TLS and the handshake, and never reach either.
 //
-// # Wire format, version 1.5
+// # Wire format, version 1.6
 //
 // Numbers are little-endian, uvarint is that of encoding/binary, CRC is
 // CRC-32C. A connection, after TLS if there is TLS, begins with records
@@ -117,8 +117,8 @@
 // TLS the session. A newer major version is refused from the first six bytes. A version below 1.5 is
 // refused in both directions, and its hello is answered with the six bytes "CPYC", 2, 0.
 //
-// Version 1.5 changes no record. It says that a listener with a key accepts TLS with the ALPN protocol "copycat-key",
-// unless it requires certificates.
+// Each release has a minor version of its own, even if it changes no record. A listener with a key accepts TLS with the
+// ALPN protocol "copycat-key", unless it requires certificates.
 //
 // An operator's connection (operator.go) has purpose 5. Its bytes after the welcome belong to Config.Operator.
 // On a relay's connection, purpose 6, the destination's ID follows the welcome, and then the bytes of a whole

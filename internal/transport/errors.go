@@ -76,4 +76,4 @@ var (
 )
 
 // OlderVersionRemedy tells an operator what to do about ErrOlderVersion.
-const OlderVersionRemedy = "run release 0.14 on all nodes first, or stop all nodes and start this release on their directories"
+const OlderVersionRemedy = "upgrade all nodes to 0.15 first, one release at a time, or stop all nodes and start this release on their directories"

@@ -27,7 +27,7 @@ func recordOf(minor byte, kind recordKind, body []byte) []byte {
 func TestOlderDialerIsRefused(t *testing.T) {
 	t.Parallel()
 	h := hello{cluster: clusterID(1), from: nodeID(2), target: nodeID(1), incarnation: 1, purpose: purposeCalls}
-	for minor, isRefused := range map[byte]bool{1: true, 4: true, 5: false} {
+	for minor, isRefused := range map[byte]bool{1: true, 4: true, 5: false, versionMinor: false} {
 		synctest.Test(t, func(t *testing.T) {
 			c, events := memCluster(t, newMemNetwork()), newRecorder()
 			var log bytes.Buffer

@@ -47,7 +47,7 @@ func TestRefusalListsEveryReasonThatIsNotWaived(t *testing.T) {
 		"it answers the primary":        {changes{answers, primary}, []string{"primary one already"}},
 		"it is back in the middle":      {changes{answers, begun, threeSites}, nil},
 		"it was promoted later":         {changes{answers, begun, overtaken}, []string{"promoted later"}},
-		"it is too old":                 {changes{tooOld, stopped}, []string{"run release 0.14 on all nodes"}},
+		"it is too old":                 {changes{tooOld, stopped}, []string{"upgrade all nodes to 0.15 first"}},
 		"it is too old, and force":      {changes{tooOld, force}, nil},
 		"a doubt":                       {changes{doubt}, []string{saysDoubt}},
 		"many doubts":                   {changes{doubt, doubt, doubt, doubt}, []string{"likewise 1 more"}},

@@ -2,4 +2,4 @@
 package release
 
 // Number is the release number. It ends in -dev between two releases.
-const Number = "0.15"
+const Number = "0.16-dev"

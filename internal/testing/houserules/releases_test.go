@@ -36,6 +36,31 @@ func TestListsOfReleasesAgree(t *testing.T) {
 	}
 }
 
+// A node can refuse a release only if their handshakes differ. It accepts the last release's, and no older one.
+func TestEachReleaseRaisesTheProtocolVersion(t *testing.T) {
+	t.Parallel()
+	const path = "internal/transport/record.go"
+	last := released.Last()
+	before, err := git("show", last.Commit+":"+path)
+	if err != nil && os.Getenv("COPYCAT_REQUIRE_RELEASE") == "" {
+		t.Skipf("the git history lacks the latest release: %v", err)
+	}
+	constant := func(source, name string) (value int) {
+		_, rest, _ := strings.Cut(source, "\t"+name+" ")
+		if _, err := fmt.Sscanf(strings.TrimSpace(rest), "= %d", &value); err != nil {
+			t.Fatalf("%s has no constant %s: %v", path, name, err)
+		}
+		return value
+	}
+	now, minor := readFile(t, path), constant(before, "versionMinor")
+	if got := constant(now, "versionMinor"); got <= minor {
+		t.Errorf("versionMinor in %s is %d, and release %s has %d: raise it", path, got, last.Number, minor)
+	}
+	if got := constant(now, "oldestMinor"); got != minor {
+		t.Errorf("oldestMinor in %s is %d: set it to %d, the version of release %s", path, got, minor, last.Number)
+	}
+}
+
 // requiredCore captures the time and the commit of the pseudo-version that a go.mod requires of the library.
 var requiredCore = regexp.MustCompile(`(?m)^\tgithub.com/copycat-replication/copycat v0\.0\.0-(\d{14})-([0-9a-f]{12})$`)
 

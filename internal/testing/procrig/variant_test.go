@@ -42,7 +42,7 @@ var (
 	minor = &variant{edits: []overlay.Edit{
 		{File: "wal/format.go", Old: "formatMinor = 0", New: "formatMinor = 1"},
 		{File: "snapshot/format.go", Old: "minorVersion = 0", New: "minorVersion = 1"},
-		{File: "internal/transport/record.go", Old: "versionMinor = 5", New: "versionMinor = 6"},
+		{File: "internal/transport/record.go", Old: "versionMinor = ", New: "versionMinor = 1 + "},
 		{File: "raftgroup/internal/hostenv/config.go", Old: "import (", New: `import (
 	"os"`},
 		{File: "raftgroup/internal/hostenv/config.go", Old: "c.SessionTimeout = cmp.Or(c.SessionTimeout, max(c.ReplaceAfter, ResubscribeTime))", New: `if d, err := time.ParseDuration(os.Getenv("` + sessionVariable + `")); err == nil {
