@@ -21,6 +21,9 @@ const (
 	exitIdlePoll = time.Second
 	// exitStepTimeout is how long a replica has to answer. Its step may hang with the disk.
 	exitStepTimeout = time.Second
+	// exitPatience is how long a shutdown holds back the moves that make a group depend on one data center. A script
+	// that signals one host after another reaches the heirs within that time, and a node that reboots may be back.
+	exitPatience = 10 * time.Second
 )
 
 // BeginExit makes this node answer that it shuts down. It precedes KeepQuorums, so of two nodes that stop at once,
@@ -37,7 +40,8 @@ func (h *Host) KeepQuorums(ready <-chan struct{}, limit time.Duration) (endanger
 	}
 	ctx, cancel := context.WithCancel(h.env.Ctx)
 	defer cancel()
-	call, began := newRollCall(h), h.env.Clock.Now()
+	began := h.env.Clock.Now()
+	call := newRollCall(h, began.Add(min(exitPatience, limit/5*3))) // a short limit must leave time for the moves
 	for {
 		isReady := isClosed(ready) // before the look, which must be the last thing that the node does
 		groups := h.registry.replicas()
@@ -101,16 +105,23 @@ func (h *Host) askNeeds(ctx context.Context, groups []*replica.Replica, ask repl
 		}
 		need, err := answer.Await(ctx, h.env.Tasks)
 		st := groups[i].SharedStatus()
-		switch isLate := err != nil && ctx.Err() != nil; {
-		case !isLate || !mayNeedNode(st, ask):
-		case len(st.Voters) >= planner.FewVoters:
-			need = replica.NeedAnswers
-		case st.Voter:
-			need = replica.NeedInVain
+		if isLate := err != nil && ctx.Err() != nil; isLate && mayNeedNode(st, ask) {
+			need = needOfLateReplica(st)
 		}
 		needs[need] = append(needs[need], st.Group.Structure)
 	}
 	return needs
+}
+
+// needOfLateReplica judges by its status a replica that has not answered in time, and may need this node.
+func needOfLateReplica(st *api.GroupStatus) replica.Need {
+	switch {
+	case len(st.Voters) >= planner.FewVoters:
+		return replica.NeedAnswers
+	case st.Voter:
+		return replica.NeedInVain
+	}
+	return replica.NeedNone
 }
 
 func mayNeedNode(st *api.GroupStatus, ask replica.NeedsNode) bool {

@@ -23,6 +23,8 @@ const rollCallTimeout = 2 * time.Second
 // rollCall keeps telling the voting nodes that this one shuts down, and asking whether they do.
 type rollCall struct {
 	host *Host
+	// patientUntil is when this node begins to accept moves that make a group depend on one data center.
+	patientUntil time.Time
 
 	// Only the caller of poll uses these.
 	asked   map[id.Node]bool
@@ -30,16 +32,15 @@ type rollCall struct {
 
 	mu       sync.Mutex // guards what follows
 	answers  map[id.Node]api.Presence
-	older    map[id.Node]bool
 	changed  chan struct{} // closed and replaced when an answer changes
 	waits    bool
 	isShared bool // another node has answered that it stops too
 }
 
-func newRollCall(h *Host) *rollCall {
+func newRollCall(h *Host, patientUntil time.Time) *rollCall {
 	return &rollCall{
-		host: h, asked: map[id.Node]bool{h.env.Node: true},
-		answers: map[id.Node]api.Presence{h.env.Node: api.Stops}, older: map[id.Node]bool{}, changed: make(chan struct{}),
+		host: h, patientUntil: patientUntil, asked: map[id.Node]bool{h.env.Node: true},
+		answers: map[id.Node]api.Presence{h.env.Node: api.Stops}, changed: make(chan struct{}),
 	}
 }
 
@@ -65,7 +66,7 @@ func (c *rollCall) poll(ctx context.Context, groups []*replica.Replica) (_ repli
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ask := replica.NeedsNode{Answers: maps.Clone(c.answers), Older: maps.Clone(c.older)}
+	ask := replica.NeedsNode{Answers: maps.Clone(c.answers)}
 	for node := range voters {
 		if _, answered := ask.Answers[node]; !answered && (!c.asked[node] || h.rt.IsUnresponsive(node)) {
 			ask.Answers[node] = api.Down
@@ -111,30 +112,32 @@ func (c *rollCall) keepAsking(ctx context.Context, node id.Node) {
 	env := c.host.env
 	for ctx.Err() == nil {
 		report := c.report()
-		request := &grouppb.ExitRequest{Waits: report.Waits, Stopping: encodeNodes(report.Stopping), Silent: encodeNodes(report.Silent)}
+		request := &grouppb.ExitRequest{
+			Waits: report.Waits, Patient: report.Patient, Stopping: encodeNodes(report.Stopping), Silent: encodeNodes(report.Silent),
+		}
 		var answer grouppb.ExitResponse
 		err := env.AskWithin(ctx, rollCallTimeout, node, wire.MethodExit, request, &answer)
 		switch _, isSilent := errors.AsType[hostenv.CallError](err); {
 		case isSilent:
-			c.record(node, api.Down, false)
+			c.record(node, api.Down)
 		case answer.Stopping:
 			c.host.noteExit(liveness.ExitReport{Stopping: []id.Node{node}})
-			c.record(node, api.Stops, false)
+			c.record(node, api.Stops)
 		default:
-			c.record(node, api.Stays, err != nil) // an older release refuses the method
+			c.record(node, api.Stays)
 		}
 		_ = env.Sleep(ctx, exitPoll) // the loop checks ctx
 	}
 }
 
-func (c *rollCall) record(node id.Node, presence api.Presence, isOlder bool) {
+func (c *rollCall) record(node id.Node, presence api.Presence) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if before, answered := c.answers[node]; !answered || before != presence {
+	if c.answers[node] != presence {
 		close(c.changed)
 		c.changed = make(chan struct{})
 	}
-	c.answers[node], c.older[node] = presence, isOlder
+	c.answers[node] = presence
 	c.isShared = c.isShared || presence == api.Stops
 }
 
@@ -150,7 +153,7 @@ func (c *rollCall) setWaits(waits bool) {
 func (c *rollCall) report() liveness.ExitReport {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	report := liveness.ExitReport{Waits: c.waits}
+	report := liveness.ExitReport{From: c.host.env.Node, Waits: c.waits, Patient: c.host.env.Clock.Now().Before(c.patientUntil)}
 	for _, node := range slices.SortedFunc(maps.Keys(c.answers), id.Node.Compare) {
 		switch presence := c.answers[node]; {
 		case presence == api.Stops:
@@ -163,7 +166,7 @@ func (c *rollCall) report() liveness.ExitReport {
 }
 
 // serveExit hears that a node shuts down, and says whether this one does.
-func (srv rpcServer) serveExit(request []byte) (wire.ProtoMessage, error) {
+func (srv rpcServer) serveExit(from id.Node, request []byte) (wire.ProtoMessage, error) {
 	var req grouppb.ExitRequest
 	if err := wire.Decode(request, &req); err != nil {
 		return nil, err
@@ -180,7 +183,7 @@ func (srv rpcServer) serveExit(request []byte) (wire.ProtoMessage, error) {
 			pinger{h}.probe(n.ID)
 		}
 	}
-	h.noteExit(liveness.ExitReport{Waits: req.Waits, Stopping: stopping, Silent: silent})
+	h.noteExit(liveness.ExitReport{From: from, Waits: req.Waits, Patient: req.Patient, Stopping: stopping, Silent: silent})
 	return &grouppb.ExitResponse{Stopping: h.exiting.Load()}, nil
 }
 

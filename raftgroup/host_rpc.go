@@ -78,7 +78,7 @@ func (h *Host) HandleCall(ctx context.Context, from id.Node, method uint16, requ
 	case wire.MethodStandby:
 		body, err = srv.serveStandby(ctx, request)
 	case wire.MethodExit:
-		body, err = srv.serveExit(request)
+		body, err = srv.serveExit(from, request)
 	case wire.MethodLoad:
 		body, err = h.balancer.load(ctx)
 	default:

@@ -139,11 +139,13 @@ func TestScaleInKeepsEveryQuorum(t *testing.T) {
 	for name, c := range map[string]struct {
 		zones   string
 		gap     time.Duration
-		crashed bool // the last node
+		crashed bool          // the last node
+		held    time.Duration // before a majority may move into one zone
 	}{
 		"at once":              {zones: "aaaaaaaa"},
-		"whole zones in turn":  {zones: "aaabbcca", gap: 5 * time.Second},
-		"a moment apart":       {zones: "aaabbcca", gap: 170 * time.Millisecond},
+		"whole zones in turn":  {zones: "aaabbcca", gap: 5 * time.Second, held: 10 * time.Second},
+		"a moment apart":       {zones: "aaabbcca", gap: 170 * time.Millisecond, held: 10 * time.Second},
+		"whole zones at once":  {zones: "aaabbccc", held: 10 * time.Second},
 		"beside a crashed one": {zones: "aaaaaaaa", crashed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -152,13 +154,70 @@ func TestScaleInKeepsEveryQuorum(t *testing.T) {
 				if c.crashed {
 					s.Crash(7)
 				}
-				if took := s.stop(c.gap, 3, 4, 5, 6, 7); took > 8*time.Second || s.warnings.String() != "" {
+				if took := s.stop(c.gap, 3, 4, 5, 6, 7); took < c.held || took > min(c.held+8*time.Second, 15*time.Second) || s.warnings.String() != "" {
 					s.t.Errorf("a Shutdown took %v, and the log has %q", took, s.warnings)
 				}
 				s.expectServed()
 			})
 		})
 	}
+}
+
+// A program that has chosen a short limit, to fit its grace period, still keeps its quorums.
+func TestScaleInOfZonesFitsAShortVoteMoveTimeout(t *testing.T) {
+	const limit = 5 * time.Second
+	runScaled(t, "aaabbccc", func(_ int, cfg *copycat.Config) { cfg.VoteMoveTimeout = limit }, func(s scaled) {
+		s.exposed(0, 1, 2)
+		if took := s.stop(0, 3, 4, 5, 6, 7); took > limit+time.Second || s.warnings.String() != "" {
+			s.t.Errorf("a Shutdown took %v, and the log has %q", took, s.warnings)
+		}
+		s.expectServed()
+	})
+}
+
+// The second node waits for the first one to return, so no majority gathers in the third zone.
+func TestOverlappingRestartsMoveNoMajorityIntoOneZone(t *testing.T) {
+	runScaled(t, "abccc", func(_ int, cfg *copycat.Config) { cfg.DisableBalancing = true }, func(s scaled) {
+		before := fmt.Sprint(s.voters())
+		s.Stop(0)
+		var restart sync.WaitGroup
+		restart.Go(func() {
+			time.Sleep(4 * time.Second)
+			s.Restart(0)
+		})
+		took := s.stop(0, 1)
+		restart.Wait()
+		if after := fmt.Sprint(s.voters()); after != before || took > 9*time.Second || s.warnings.String() != "" {
+			s.t.Errorf("the voters were %s, and are %s; the Shutdown took %v, and the log has %q", before, after, took, s.warnings)
+		}
+		s.expectServed()
+	})
+}
+
+func TestOnlyNodeThatStaysGetsEveryCopy(t *testing.T) {
+	runScaled(t, "aaaaaaa", nil, func(s scaled) {
+		const staying = 6
+		applied := map[copycat.ID]uint64{}
+		for _, st := range s.Node(0).Status().Structures {
+			applied[st.ID] = st.Applied
+		}
+		if len(s.Node(staying).Status().Structures) == len(applied) {
+			s.t.Fatal("the node has every copy already, so the test shows nothing")
+		}
+		s.SlowDisk(staying, 50*time.Millisecond)
+		if took := s.stop(0, 0, 1, 2, 3, 4, 5); took > 10*time.Second || !strings.Contains(s.warnings.String(), "map-0") {
+			s.t.Errorf("a Shutdown took %v, and the log has %q", took, s.warnings)
+		}
+		time.Sleep(time.Second)
+		for _, st := range s.Node(staying).Status().Structures {
+			if st.Applied >= applied[st.ID] {
+				delete(applied, st.ID)
+			}
+		}
+		if len(applied) > 0 {
+			s.t.Errorf("the node lacks the copies of %v", applied)
+		}
+	})
 }
 
 // catalogVoters lists the nodes that vote in the catalog, and then the others.
@@ -185,7 +244,7 @@ func TestScaleInBesideARestart(t *testing.T) {
 	}{
 		"a voter returns":      {killed: 3, back: 3 * time.Second},
 		"a spare node returns": {killed: 5, back: 3 * time.Second},
-		"it returns very late": {killed: 3, back: 15 * time.Second, warns: true},
+		"it returns very late": {killed: 3, back: 22 * time.Second, warns: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runScaled(t, "aaaaaa", nil, func(s scaled) {

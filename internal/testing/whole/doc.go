@@ -49,6 +49,8 @@
 // TestScaleIn (scalein_test.go) stops several voting nodes for good, also beside a partition. So does a fifth of TestSeeds'
 // seeds with faults. Its flag is whole.scaleins.
 //
+// TestStops (stops_test.go) draws staggered stops, reboots and scratch directories, all by Shutdown. Its flag is whole.stops.
+//
 // TestAbsences (absence_test.go) lets nodes return after their removal, with parked replicas. Its flag is whole.absences.
 //
 // TestStubProviders and TestLaggingReaders (channels_modes_test.go) check that channels lose no state and skip no change.

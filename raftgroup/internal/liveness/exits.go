@@ -21,12 +21,21 @@ type Exits struct {
 	waitedAt   time.Time
 	stopping   map[id.Node]time.Time
 	silent     map[id.Node]time.Time
+	waiting    map[id.Node]exitWait
 	stopped    map[id.Node]bool // reported as stopping, and not connected since
+}
+
+// exitWait is the last report of a node that waits.
+type exitWait struct {
+	at      time.Time
+	patient bool
 }
 
 // ExitReport is what a node that shuts down has found out.
 type ExitReport struct {
-	Waits    bool      // for votes to move
+	From     id.Node   // zero if the report only names other nodes
+	Waits    bool      // for votes to move, or for a copy
+	Patient  bool      // it still holds back the moves that make a group depend on one data center
 	Stopping []id.Node // with the reporting node
 	Silent   []id.Node
 }
@@ -36,8 +45,10 @@ func (x *Exits) Note(report ExitReport, now time.Time) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.reportedAt = now
-	if report.Waits {
+	maps.DeleteFunc(x.waiting, func(node id.Node, w exitWait) bool { return node == report.From || now.Sub(w.at) >= exitFor })
+	if report.Waits && len(x.waiting) < maxProcesses {
 		x.waitedAt = now
+		lazymap.Put(&x.waiting, report.From, exitWait{now, report.Patient})
 	}
 	stamp := func(times *map[id.Node]time.Time, nodes []id.Node) {
 		maps.DeleteFunc(*times, func(_ id.Node, at time.Time) bool { return now.Sub(at) >= exitFor })
@@ -83,6 +94,21 @@ func (x *Exits) AnyWaits(now time.Time) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return now.Sub(x.waitedAt) < exitFor
+}
+
+// Waits reports whether a node's shutdown waits for votes to move, or for a copy.
+func (x *Exits) Waits(node id.Node, now time.Time) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return now.Sub(x.waiting[node].at) < exitFor
+}
+
+// Insists reports whether a node's shutdown waits, and accepts any move.
+func (x *Exits) Insists(node id.Node, now time.Time) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	w := x.waiting[node]
+	return now.Sub(w.at) < exitFor && !w.patient
 }
 
 // reported returns what the reports say of a node.

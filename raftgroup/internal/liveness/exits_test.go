@@ -40,3 +40,20 @@ func TestOrderlyStopIsRememberedUntilTheNodeConnects(t *testing.T) {
 		t.Error("a node that has connected again counts as stopped")
 	}
 }
+
+func TestEachNodeInsistsForItself(t *testing.T) {
+	t.Parallel()
+	var x Exits
+	early, late, now := id.Node{1}, id.Node{2}, time.Unix(1, 0)
+	x.Note(ExitReport{From: early, Waits: true}, now)
+	x.Note(ExitReport{From: late, Waits: true, Patient: true}, now)
+	if !x.Insists(early, now) || x.Insists(late, now) || !x.Waits(late, now) {
+		t.Errorf("the waits are %v", x.waiting)
+	}
+	if x.Insists(early, now.Add(exitFor)) || x.Waits(late, now.Add(exitFor)) {
+		t.Error("a report counts without being repeated")
+	}
+	if x.Note(ExitReport{From: early}, now); x.Waits(early, now) || !x.Waits(late, now) {
+		t.Errorf("after one node has stopped waiting, the waits are %v", x.waiting)
+	}
+}

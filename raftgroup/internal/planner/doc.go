@@ -12,5 +12,5 @@
 // that is missing), move.go (moves for balancing), sites.go (the loss of a data center),
 // leader.go (which voter should lead), standby.go (the copies in a standby site), list.go (the
 // data centers that the options list for the voters), newdisk.go (the copies on a replaced disk),
-// rescue.go (the votes of nodes that shut down).
+// rescue.go (the votes of nodes that shut down), heirs.go (which nodes get those votes).
 package planner

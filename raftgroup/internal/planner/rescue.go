@@ -1,53 +1,120 @@
 package planner
 
 import (
-	"cmp"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/majority"
-	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
-// swap moves the vote of a replica to a node that stays.
-type swap struct {
-	old  id.Replica
-	heir id.Node
-}
-
-// rescue swaps voters until a majority stays, while a node's shutdown waits for that. It moves nothing if too few nodes
-// stay. The old voter becomes a learner, so it sees the change end, and keeps its copy if it only restarts.
+// rescue acts while a node's shutdown waits, and the voters that stay are no majority. It does the first of these that
+// is possible:
+//
+//  1. It swaps voters so that a majority stays, without making the group depend on a data center.
+//  2. It plans swaps that do make the group depend on one. The heirs get their copies at once, and their votes only
+//     when a member's node insists. Until then, the heirs may turn out to stop too, as in a stop of the whole cluster.
+//  3. It gives one node that stays a copy, from which an operator could recover the group.
+//
+// The old voter becomes a learner, so it sees the change end, and keeps its copy if it only restarts.
 func (v *View) rescue(d *Decision) bool {
 	if !v.ShutdownWaits || v.Presence == nil {
 		return false
 	}
-	swaps := v.planSwaps(-v.stayingSlack(v.Voters), v.Self) // a majority never needs the leader's own vote
-	if len(swaps) == 0 {
+	lack := -v.stayingSlack(v.Voters)
+	if lack <= 0 {
 		return false
+	}
+	// A majority never needs the leader's own vote.
+	search, mayMove := swapSearch{count: lack, keep: v.Self, mayDepend: v.isInsisted()}, true
+	swaps := v.planSwaps(search)
+	if len(swaps) == 0 && !search.mayDepend {
+		search.mayDepend, mayMove = true, false
+		swaps = v.planSwaps(search)
+	}
+	if len(swaps) == 0 {
+		return v.copyToKeeper(d)
 	}
 	const why = "too few voters would be left after a shutdown"
 	d.Waits, d.Pending, d.Rescues = why, true, true
 	for _, s := range swaps {
-		if !v.haveCaughtUp(d, []id.Node{s.heir}) || d.Change != nil {
+		if !v.haveCaughtUp(d, []id.Node{s.heir}) || !mayMove || d.Change != nil {
 			continue
 		}
 		l, next := v.learnerOn(s.heir), slices.Clone(v.Voters)
 		if next[slices.Index(next, s.old)] = l; v.isSafe(next, true) {
-			d.replaceVoter(s.old, l, why)
-			d.Change[1] = SingleChange(raftpb.ConfChangeAddLearnerNode, s.old)
+			d.Change = []*raftpb.ConfChangeSingle{SingleChange(raftpb.ConfChangeAddNode, l), SingleChange(raftpb.ConfChangeAddLearnerNode, s.old)}
+			d.Why = why
 		}
 	}
 	return true
 }
 
-// CanRescue reports whether nodes that stay could make up a majority, with at least one that has no vote yet.
-// A follower may ask too. View.Presence must be set.
-func (v *View) CanRescue() bool {
+// isInsisted reports whether the node of some member has stopped holding back the last resort.
+func (v *View) isInsisted() bool {
+	for _, node := range v.Members {
+		if v.Insists(node) {
+			return true
+		}
+	}
+	return false
+}
+
+// copyToKeeper asks for a copy on a node that stays, unless there is a complete one. It is not enough that a learner
+// has caught up: no later leader would send it the last entries.
+func (v *View) copyToKeeper(d *Decision) bool {
+	keeper, needed := v.findKeeper()
+	l := v.learnerOn(keeper)
+	if !needed || v.Complete[l] {
+		return false
+	}
+	if l == 0 {
+		d.Place = append(d.Place, keeper)
+	}
+	d.Waits, d.Pending, d.Rescues = "no copy would be left after a shutdown", true, true
+	return true
+}
+
+// findKeeper returns the node that should have a learner, if no voter stays.
+func (v *View) findKeeper() (keeper id.Node, needed bool) {
+	if len(v.Voters) < FewVoters || slices.ContainsFunc(v.Voters, v.stays) {
+		return id.Node{}, false
+	}
+	for _, n := range v.usable {
+		if v.mayKeepCopy(n.ID) && (!needed || v.isBetterHeir(n.ID, keeper, nil)) {
+			keeper, needed = n.ID, true
+		}
+	}
+	return keeper, needed
+}
+
+// Prospect is what the nodes that stay can do for a group that lacks a majority on them.
+type Prospect int
+
+// From the least to the most.
+const (
+	NoProspect   Prospect = iota // they have a copy, or can take none
+	CopyInFlight                 // one has a learner, which is not known to have every committed entry
+	CanCopy                      // one could take the only copy that stays
+	CanVote                      // they could make up a majority, with at least one that has no vote yet
+)
+
+// Prospect says what a rescue could achieve, also as a last resort. A follower may ask too. View.Presence must be set.
+func (v *View) Prospect() Prospect {
 	v.derive()
-	return len(v.planSwaps(max(-v.stayingSlack(v.Voters), 1), 0)) > 0
+	if len(v.planSwaps(swapSearch{count: max(-v.stayingSlack(v.Voters), 1), mayDepend: true})) > 0 {
+		return CanVote
+	}
+	keeper, needed := v.findKeeper()
+	switch l := v.learnerOn(keeper); {
+	case !needed || v.Complete[l]:
+		return NoProspect
+	case l != 0:
+		return CopyInFlight
+	}
+	return CanCopy
 }
 
 func (v *View) stays(r id.Replica) bool { return v.Presence(v.Members[r]) == api.Stays }
@@ -69,99 +136,4 @@ func (v *View) keepsStaying(next []id.Replica, fewer bool) bool {
 	}
 	slack := v.stayingSlack(next)
 	return slack >= v.stayingSlack(v.Voters) || fewer && slack >= 0
-}
-
-// planSwaps returns count swaps, or none if there are too few heirs. The vote of keep does not move.
-// A single voter does not move, or each restart of its node would copy the structure.
-func (v *View) planSwaps(count int, keep id.Replica) (swaps []swap) {
-	if len(v.Voters) < FewVoters {
-		return nil
-	}
-	voting := v.nodesOf(v.Voters)
-	staying := slices.DeleteFunc(slices.Clone(voting), func(n id.Node) bool { return v.Presence(n) != api.Stays })
-	away := slices.DeleteFunc(slices.Clone(v.Voters), func(r id.Replica) bool { return r == keep || v.stays(r) })
-	for range count {
-		var best swap
-		for _, n := range v.usable {
-			if slices.Contains(staying, n.ID) || !v.mayInherit(n.ID) {
-				continue
-			}
-			s := swap{v.voterToSwapFor(n.ID, away), n.ID}
-			if v.keepsOptions(s, voting) && (best == swap{} || v.isBetterHeir(n.ID, best.heir, staying)) {
-				best = s
-			}
-		}
-		if best == (swap{}) {
-			return nil
-		}
-		swaps, staying = append(swaps, best), append(staying, best.heir)
-		voting[slices.Index(voting, v.Members[best.old])] = best.heir
-		away = slices.DeleteFunc(away, func(r id.Replica) bool { return r == best.old })
-	}
-	return swaps
-}
-
-func (v *View) mayInherit(n id.Node) bool {
-	_, allowed := v.rank[n]
-	return allowed && v.Presence(n) == api.Stays && !v.takesNone(n)
-}
-
-// isBetterHeir puts a node that has a copy before a better spread, because a large copy would not arrive in time.
-// The spread is restored later.
-func (v *View) isBetterHeir(a, b id.Node, staying []id.Node) bool {
-	spread := func(n id.Node) placement.Spread {
-		return placement.SpreadOf(append(slices.Clone(staying), n), v.usable)
-	}
-	if order := cmp.Or(cmp.Compare(v.readiness(a), v.readiness(b)), cmp.Compare(v.Failures[b], v.Failures[a])); order != 0 {
-		return order > 0
-	}
-	return v.prefer(a, b, spread(a), spread(b))
-}
-
-// voterToSwapFor prefers a voter that may be in the heir's data center, which keeps the spread, and then one that is down.
-// It returns 0 if there is no voter to choose from.
-func (v *View) voterToSwapFor(heir id.Node, away []id.Replica) id.Replica {
-	if len(away) == 0 {
-		return 0
-	}
-	mayBeNear := func(n id.Node) int {
-		_, live := v.where[n]
-		return score(v.shareCenter(n, heir) || !live && v.Sites == nil)
-	}
-	return slices.MaxFunc(away, func(a, b id.Replica) int {
-		x, y := v.Members[a], v.Members[b]
-		return cmp.Or(cmp.Compare(mayBeNear(x), mayBeNear(y)), cmp.Compare(v.Presence(x), v.Presence(y)))
-	})
-}
-
-func (v *View) shareCenter(voter, heir id.Node) bool {
-	return placement.SameDataCenter(cmp.Or(v.where[voter].DataCenter, v.Sites[voter]), v.where[heir].DataCenter)
-}
-
-// keepsOptions reports whether a swap of one of the voting nodes adds neither a vote to a standby site, nor a data
-// center beyond the number that the options allow.
-func (v *View) keepsOptions(s swap, voting []id.Node) bool {
-	if s.old == 0 {
-		return false
-	}
-	old := v.Members[s.old]
-	isStandby := v.Sites != nil && v.Options.PreferredDataCenter != "" && !v.isPreferred(s.heir)
-	if isStandby && !v.shareCenter(old, s.heir) {
-		return false
-	}
-	next := slices.Clone(voting)
-	next[slices.Index(next, old)] = s.heir
-	limit := int(v.Options.DataCenters)
-	return limit == 0 || v.countCenters(next) <= max(limit, v.countCenters(voting))
-}
-
-// countCenters counts the data centers of those nodes that gossip sees.
-func (v *View) countCenters(nodes []id.Node) int {
-	centers := make(map[string]bool)
-	for _, node := range nodes {
-		if n, live := v.where[node]; live {
-			centers[n.DataCenter] = true
-		}
-	}
-	return len(centers)
 }

@@ -29,6 +29,7 @@ func newExitScene(t *testing.T, seed uint64, layout string, opt grouplog.Options
 			s.on[s.next], s.conf.Learners = n.ID, append(s.conf.Learners, uint64(s.next))
 			s.next++
 		}
+		s.presence[n.ID] = api.Stays
 		switch word[len(word)-1] {
 		case '+':
 			s.presence[n.ID] = api.Stops
@@ -44,7 +45,16 @@ func (s exitScene) run(change func(*View)) string {
 	for range 10 {
 		v := s.survey()
 		v.Presence, v.ShutdownWaits = func(n id.Node) api.Presence { return s.presence[n] }, true
-		v.MayMove, v.Unneeded = false, nil
+		v.MayMove, v.Unneeded, v.Insists = false, nil, func(id.Node) bool { return false }
+		v.Complete = v.CaughtUp
+		v.DownVoters = func(in func(string) bool) (down []id.Node) {
+			for _, n := range s.nodes {
+				if s.dead[n.ID] && in(n.DataCenter) {
+					down = append(down, n.ID)
+				}
+			}
+			return down
+		}
 		if change != nil {
 			change(v)
 		}
@@ -66,6 +76,18 @@ func (s exitScene) run(change func(*View)) string {
 	}
 	slices.Sort(numbers)
 	return strings.Trim(fmt.Sprint(numbers), "[]")
+}
+
+// insists has the node with that number accept the last resort.
+func insists(number int) func(*View) {
+	return func(v *View) { v.Insists = func(n id.Node) bool { return n == sceneNode(number) } }
+}
+
+// standsIn makes one node the new disk of another.
+func standsIn(fresh, old int) func(*View) {
+	return func(v *View) {
+		v.NewDisk = func(down id.Node) (id.Node, bool) { return sceneNode(fresh), down == sceneNode(old) }
+	}
 }
 
 func TestRescue(t *testing.T) {
@@ -104,6 +126,16 @@ func TestRescue(t *testing.T) {
 		{name: "a standby site gains no vote", layout: "aV+ aV+ bV bL", opt: primary, change: twoSites, want: "1 2 3"},
 		{name: "a standby site keeps its vote", layout: "aV aV+ bV+ b", opt: primary, change: twoSites, want: "1 2 4"},
 		{name: "a better spread takes no vote to a node that stops", layout: "aV aV aV bL+ cL+", change: func(v *View) { v.MayMove = true }, want: "1 2 3"},
+		{name: "a new disk that waits gets no vote", layout: "aV aV+ aVx aL", change: standsIn(4, 3), want: "1 2 3"},
+		{name: "another new node does, although it has no copy", layout: "aV aV+ aVx aL a", change: standsIn(4, 3), want: "1 2 5"},
+		{name: "a majority does not move into one site at once", layout: "aV+ bV+ cV cL", want: "1 2 3"},
+		{name: "it does when a member insists", layout: "aV+ bV+ cV cL", change: insists(2), want: "1 3 4"},
+		{name: "the stop of another group's member is no reason", layout: "aV+ bV+ cV cL a+", change: insists(5), want: "1 2 3"},
+		{name: "a majority does not change its site at once", layout: "aV+ aV+ bV b", want: "1 2 3"},
+		{name: "the tolerance of a site's loss goes before a copy", layout: "aV+ bV+ cV cL b", want: "1 3 5"},
+		{name: "unless the copy takes too long", layout: "aV+ bV+ cV cL b", change: insists(1), want: "1 3 4"},
+		{name: "a voter that is down counts for its site", layout: "aV bVx cV+ c", want: "1 2 4"},
+		{name: "a site with a voter that is down gets no third of five", layout: "aV aVx bVx bV+ cV a", want: "1 3 4 5 6"},
 		{name: "neither does balancing", layout: "aV aV aV aL+", change: func(v *View) { v.Move = Move{sceneNode(2), sceneNode(4)} }, want: "1 2 3"},
 	} {
 		for seed := range uint64(6) {
@@ -111,6 +143,41 @@ func TestRescue(t *testing.T) {
 			if got := s.run(c.change); got != c.want {
 				t.Errorf("%s, seed %d: the voters are on nodes %s, want %s", c.name, seed, got, c.want)
 			}
+		}
+	}
+}
+
+func TestCopiesOfARescueThatMovesNoVote(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name, layout string
+		opt          grouplog.Options
+		before       Prospect
+		learners     int
+		lags         bool // at first, the learners lack the last entry
+	}{
+		{name: "the heirs of a last resort", layout: "aV+ bV+ cV+ c c", before: CanVote, learners: 2},
+		{name: "too few nodes stay", layout: "aV+ aV+ aV+ a a+", before: CanCopy, learners: 1},
+		{name: "one copy is enough", layout: "aV+ aV+ aV+ aV+ aV+ aL a", learners: 1},
+		{name: "a copy lacks the last entry", layout: "aV+ aV+ aV+ aL", lags: true, before: CopyInFlight, learners: 1},
+		{name: "a voter stays", layout: "aV+ aV+ aV+ aV+ aV a"},
+		{name: "a NonVoting node's copy does not count", layout: "aV+ aV+ aV+ aLN a", before: CanCopy, learners: 2},
+		{name: "pins hold", layout: "aV+ aV+ aV+ b", opt: grouplog.Options{PinnedDataCenters: []string{"a"}}},
+		{name: "a single voter", layout: "aV+ a"},
+	} {
+		s := newExitScene(t, 0, c.layout, c.opt)
+		v := s.survey()
+		v.Presence = func(n id.Node) api.Presence { return s.presence[n] }
+		if !c.lags {
+			v.Complete = v.CaughtUp
+		}
+		if got := v.Prospect(); got != c.before {
+			t.Errorf("%s: the prospect is %d, want %d", c.name, got, c.before)
+		}
+		voters := slices.Clone(s.conf.Voters)
+		s.run(func(v *View) { v.Misplaced = nil })
+		if len(s.conf.Learners) != c.learners || !slices.Equal(s.conf.Voters, voters) {
+			t.Errorf("%s: the membership is %v, want %d learners and the same voters", c.name, s.conf, c.learners)
 		}
 	}
 }

@@ -47,6 +47,7 @@ type View struct {
 	Unserved          map[id.Replica]bool // stuck learners for which the leader has neither the log nor a snapshot; nobody may be there to make one
 	UnseenLong        map[id.Replica]bool // learners whose nodes gossip does not see, whoever else hears of them, once there have been such for as long
 	CaughtUp          map[id.Replica]bool // active, and the log is there but for the last entries
+	Complete          map[id.Replica]bool // has every committed entry; only set with Presence
 	InUse             map[id.Node]bool    // somebody subscribes there
 	Internal          bool                // no user asked for this number of voters: the catalog
 	MayMove           bool                // a better membership has been possible for long enough
@@ -62,6 +63,8 @@ type View struct {
 	// Presence is nil unless some node shuts down. ShutdownWaits says that one waits for votes to move.
 	Presence      func(id.Node) api.Presence
 	ShutdownWaits bool
+	// Insists reports whether a node's shutdown has waited so long that a rescue may take its last resort.
+	Insists func(id.Node) bool
 	// WriteWaits estimates how long writers would wait with each other voter as the leader. It is called only to choose
 	// a successor. It may be nil, and may leave voters out.
 	WriteWaits func() map[id.Replica]time.Duration

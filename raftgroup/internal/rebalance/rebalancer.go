@@ -224,6 +224,7 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		Active: map[id.Replica]bool{g.Self: true}, CaughtUp: map[id.Replica]bool{g.Self: true}, // the others mostly stay nil
 		Presence:          g.Presence,
 		ShutdownWaits:     g.ShutdownWaits,
+		Insists:           g.Insists,
 		Move:              b.wantedMove(g),
 		Degraded:          g.degradedNodes(),
 		WriteWaits:        func() map[id.Replica]time.Duration { return b.successorWaits(g) },
@@ -249,6 +250,9 @@ func (b *Rebalancer) view(g *pass) *planner.View {
 		if active {
 			v.Active[r] = true
 			v.CaughtUp[r] = v.CaughtUp[r] || b.hasCaughtUp(g.Now, &pr)
+		}
+		if g.Presence != nil && pr.Match >= g.Commit {
+			lazymap.Put(&v.Complete, r, true)
 		}
 		if b.soleVoter.isAnswered(g, r, pr.Match) {
 			lazymap.Put(&v.HasWritten, r, true)

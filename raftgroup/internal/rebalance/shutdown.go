@@ -5,7 +5,23 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/majority"
+	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
+	"github.com/copycat-replication/copycat/raftgroup/internal/planner"
 )
+
+// RescuePlan returns what the leader's planner would decide a rescue by, as far as any member can tell.
+func (b *Rebalancer) RescuePlan(v View) *planner.View {
+	g := &pass{View: v}
+	plan := b.view(g)
+	for r, node := range g.State.Members {
+		live := slices.ContainsFunc(g.Nodes, func(n planner.Node) bool { return n.ID == node })
+		isRemoved := g.Config.Removed != nil && g.Config.Removed(node)
+		if !live && (isRemoved || g.Config.SkipsReplaceAfter(node, g.State)) {
+			lazymap.Put(&plan.Lost, r, true) // so its new disk is not held back
+		}
+	}
+	return plan
+}
 
 // SuccessorAtShutdown picks the voter that should lead while this node restarts: one in this data center, or else the
 // planner's choice. It returns 0 if none has the log and has answered yet.

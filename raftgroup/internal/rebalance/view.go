@@ -34,6 +34,7 @@ type View struct {
 
 	Presence      func(id.Node) api.Presence // see planner.View.Presence
 	ShutdownWaits bool
+	Insists       func(id.Node) bool // see planner.View.Insists
 
 	HeldBack []id.Node // their links have failed repeatedly: see liveness.Outages
 

@@ -24,12 +24,11 @@ func (d *leaderDuties) view(g *Replica, nodes []api.Node) rebalance.View {
 		Progress: make([]rebalance.Progress, 0, len(g.state.Members)), Nodes: eligibleNodes(g.host.Env, g.state.NeededLevel(), g.withoutFull(nodes)),
 		Sites: g.pairedSites(), TransferredAt: d.transferredAt, Transferring: st.LeadTransferee != raft.None, ChangePending: d.changePending(g.now),
 		Writing: g.disk.isWritingEntries(), SlowClock: g.clock.IsSlow(), Passive: g.sessions.onlyFollowed(), SessionsMissing: len(d.missingSessions) > 0,
-		Presence:         g.presence(),
-		ShutdownWaits:    g.host.Exits.AnyWaits(g.now),
 		ChosenByOperator: d.chosenByOperator,
 		SessionsHeld:     g.holdsSessions(),
 		HeldBack:         g.host.Outages.HeldBack(g.now),
 	}
+	g.describeExits(&v)
 	g.rn.WithProgress(func(member uint64, _ raft.ProgressType, pr tracker.Progress) {
 		r := id.Replica(member)
 		v.Progress = append(v.Progress, rebalance.Progress{

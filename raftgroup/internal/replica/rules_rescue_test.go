@@ -6,10 +6,11 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/raftgroup/internal/liveness"
 )
 
-// Nodes 1 to 3 vote, and node 1 leads. Each node has a sign: it stays (-), stays and runs an older release (o),
-// stops (+), is down (x), is down and awaited (r), or has not answered (?).
+// Nodes 1 to 3 vote, and node 1 leads. Each node has a sign: it stays (-), stops (+), stops and waits (w),
+// is down (x), is down and awaited (r), or has not answered (?).
 func TestNodeThatStopsWaitsOnlyForWhatCanHelp(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -33,20 +34,22 @@ func TestNodeThatStopsWaitsOnlyForWhatCanHelp(t *testing.T) {
 		{"all stop beside voters that have crashed", "rr+++", 3, NeedInVain},
 		{"all stop", "+++++", 1, NeedInVain},
 		{"the quorum is gone already", "xx+--", 3, NeedInVain},
-		{"an older leader moves nothing", "o++--", 3, NeedInVain},
-		{"an older node can take a vote", "-++oo", 3, NeedMoves},
+		{"a node that has not answered might take a copy", "+++?+", 3, NeedAnswers},
+		{"a learner does not wait for a copy", "+++-+", 5, NeedNone},
+		{"a follower leaves once the leader has seen the copy", "++++-", 3, NeedInVain},
+		{"a follower stays while the leader waits for the copy", "w+++-", 3, NeedAnswers},
 	} {
 		s := newScene(t, layout{sites: "aaaaa", voters: 3})
-		ask := NeedsNode{Answers: map[id.Node]api.Presence{}, Older: map[id.Node]bool{}, Awaited: strings.Count(c.answers, "r")}
+		ask := NeedsNode{Answers: map[id.Node]api.Presence{}, Awaited: strings.Count(c.answers, "r")}
 		for i, sign := range c.answers {
 			node := s.node(i + 1).id
-			if sign != '?' {
-				ask.Answers[node] = map[rune]api.Presence{'+': api.Stops, 'x': api.Down, 'r': api.Down}[sign]
-			}
-			ask.Older[node] = sign == 'o'
+			ask.Answers[node] = map[rune]api.Presence{'-': api.Stays, '+': api.Stops, 'w': api.Stops, 'x': api.Down, 'r': api.Down}[sign]
 		}
 		got := Need(-1)
-		s.must(s.inStep(s.node(c.asker), func(g *Replica) { ask.serve(g, func(need Need, _ error) { got = need }) }))
+		s.must(s.inStep(s.node(c.asker), func(g *Replica) {
+			g.host.Exits.Note(liveness.ExitReport{From: s.node(1).id, Waits: c.answers[0] == 'w'}, g.now)
+			ask.serve(g, func(need Need, _ error) { got = need })
+		}))
 		if got != c.want {
 			t.Errorf("%s: the need is %d, want %d", c.name, got, c.want)
 		}

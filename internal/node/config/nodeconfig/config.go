@@ -73,7 +73,7 @@ const (
 	DefaultPort            = 11983
 	DefaultGossipPort      = 12983
 	defaultJoinTimeout     = 30 * time.Second
-	defaultVoteMoveTimeout = 10 * time.Second
+	defaultVoteMoveTimeout = 17 * time.Second
 	DefaultPlace           = "default"
 	MaxProposalCeiling     = 32 << 20
 )
