@@ -41,7 +41,7 @@ func readCommands(t *testing.T) manualCommands {
 	t.Helper()
 	pages := manualCommands{}
 	for file, text := range manual(t) {
-		if file != "CONTRIBUTING.md" && !strings.HasPrefix(file, "bench/") {
+		if file != "CONTRIBUTING.md" && file != releasePage && !strings.HasPrefix(file, "bench/") {
 			pages[file] = map[string]bool{}
 			for _, match := range shellCommand.FindAllStringSubmatch(fencedBlock.ReplaceAllString(text, ""), -1) {
 				pages[file][match[1]] = false

@@ -12,6 +12,8 @@ import (
 	"github.com/copycat-replication/copycat/internal/testing/released"
 )
 
+const releasePage = "docs/design/releasing.md"
+
 // The manual, a go.mod and the CLI cannot read the list of releases, so they repeat parts of it.
 func TestListsOfReleasesAgree(t *testing.T) {
 	t.Parallel()
@@ -32,7 +34,7 @@ func TestListsOfReleasesAgree(t *testing.T) {
 		}
 	}
 	if fault := requirementFault(t, readFile(t, "hashiraft/go.mod")); fault != "" {
-		t.Errorf("hashiraft/go.mod %s. CONTRIBUTING.md has the command, under \"Making a release\".", fault)
+		t.Errorf("hashiraft/go.mod %s. %s has the command.", fault, releasePage)
 	}
 }
 
@@ -119,8 +121,8 @@ func TestReleasedAdapterRequiresTheReleasesLibrary(t *testing.T) {
 	t.Parallel()
 	lacking := lackingAtRelease(t, "", func(path string) string { return readFile(t, path) })
 	if len(lacking) > 0 {
-		t.Errorf("this is a release, but hashiraft/go.mod requires a library without its changes to %s. See \"Making a release\" in CONTRIBUTING.md.",
-			strings.Join(lacking, ", "))
+		t.Errorf("this is a release, but hashiraft/go.mod requires a library without its changes to %s. See %s.",
+			strings.Join(lacking, ", "), releasePage)
 	}
 }
 
