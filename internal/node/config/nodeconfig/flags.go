@@ -86,7 +86,7 @@ func (v *flagValues) settings() []setting.Setting {
 		setting.Bool("disable-balancing", &v.DisableBalancing, "exempt this node from evening out leaders and voters"),
 		{Name: "profile", Default: strings.ToLower(v.Profile.String()), Parse: v.parseProfile, Usage: "`network` that gossip timeouts are set for: lan, wan or local"},
 		setting.Duration("replace-after", &v.ReplaceAfter, "`time` after which an absent node's replicas are replaced (default 1m)"),
-		setting.Duration("vote-move-timeout", &v.VoteMoveTimeout, "`time` that a shutdown waits for votes to move, where it would take a quorum away; -1s moves none (default 10s)"),
+		setting.Duration("vote-move-timeout", &v.VoteMoveTimeout, "`time` that a shutdown waits for votes to move, where it would take a quorum away; -1s moves none (default 17s)"),
 		setting.Bandwidth("snapshot-bandwidth", &v.SnapshotBandwidth, "limit for snapshots as a `size` per second, such as 64MiB"),
 		setting.Number("snapshot-entries", &v.SnapshotEntries, "`number` of changes after which a snapshot is due, for structures created here"),
 		setting.Size("snapshot-bytes", &v.SnapshotBytes, "`size` of changes after which a snapshot is due, for structures created here"),
