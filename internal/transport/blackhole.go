@@ -37,7 +37,7 @@ func (p *peer) carries(ctx context.Context, on path) bool {
 	if on.via == direct {
 		ctx = vnet.WithSmallSegments(ctx, on.remedy == smallSegs)
 	}
-	c, err := p.t.connectVia(ctx, p, on.via, purposeFetch)
+	c, err := p.t.connectAside(ctx, p, on.via, purposeFetch)
 	if err != nil {
 		return false
 	}
@@ -80,8 +80,12 @@ func (p *peer) sized(ctx context.Context) context.Context {
 	return vnet.WithSmallSegments(ctx, now.remedy == smallSegs)
 }
 
-// checkPaths starts to look for a path that carries large packets, unless that runs or has just ended. It does not block.
-func (p *peer) checkPaths() { p.begin(&p.route.checks, 2*p.t.cfg.PingInterval, p.choosePath) }
+// checkPaths starts to look for a path that carries large packets, unless tasks.go forbids that. It does not block.
+func (p *peer) checkPaths() {
+	if !p.ignoresSearch() {
+		p.begin(&p.route.checks, 2*p.t.cfg.PingInterval, p.choosePath)
+	}
+}
 
 // choosePath prefers the present path, then the direct link, then small segments, then a relay.
 func (p *peer) choosePath() {

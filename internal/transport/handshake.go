@@ -30,7 +30,7 @@ type identity struct {
 	proven      []byte       // set by the handshake: the key that both sides have proven
 
 	address, floor, candidate uint64 // for a dialer's hello
-	forSpare                  bool   // a stall of this handshake starts no check of the paths
+	unwatched                 bool   // a stall of this handshake starts no check of the paths
 }
 
 // remoteNode is what a handshake has found out about the other side.

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// maxRelayProbes is how many relays one search tries.
+	// maxRelayProbes is how many relays one search tries, unless the peer is busy (tasks.go).
 	maxRelayProbes = 4
 	// maxExtraTunnels bounds the tunnels that all searches of a node open at one relay, beyond the first of each.
 	maxExtraTunnels = 4
@@ -60,6 +60,9 @@ func (p *peer) findRoute(from path) {
 func (s *search) run() id.Node {
 	p, t := s.peer, s.peer.t
 	relays := p.relays()
+	p.mu.Lock()
+	p.route.hasNoRelay = len(relays) == 0
+	p.mu.Unlock()
 	if len(relays) == 0 {
 		return direct
 	}
@@ -69,7 +72,10 @@ func (s *search) run() id.Node {
 	_, current := p.path()
 	s.dials.Go(func() { s.dialDirectly(ctx) })
 	s.dials.Go(func() { s.dialAfterOutage(ctx, current) })
-	wanted := max(p.countReplaceable(), 1)
+	wanted := 1
+	if !p.isBusy() {
+		wanted = max(p.countReplaceable(), 1)
+	}
 	// Only the most promising relay gets the extra tunnels. If the peer is down, all nodes search for it at once, in vain.
 	extra, release := t.reserveTunnels(relays[0], wanted-1)
 	defer release()
@@ -106,7 +112,7 @@ func (s *search) dialDirectly(ctx context.Context) {
 	t := s.peer.t
 	ctx = vnet.WithSmallSegments(ctx, true)
 	for {
-		if c, err := t.connectVia(ctx, s.peer, direct, purposeFetch); err == nil {
+		if c, err := t.connectAside(ctx, s.peer, direct, purposeFetch); err == nil {
 			t.release(c.raw)
 			s.link.Do(func() { close(s.linked) })
 			return
@@ -132,7 +138,7 @@ func (s *search) dialAfterOutage(ctx, current context.Context) {
 func (s *search) dialThrough(ctx context.Context, via id.Node) {
 	s.attempts++
 	s.dials.Go(func() {
-		c, err := s.peer.t.connectVia(ctx, s.peer, via, purposeFetch)
+		c, err := s.peer.t.connectAside(ctx, s.peer, via, purposeFetch)
 		if err != nil {
 			if IsRejection(err) || errors.Is(err, errRelayRejection) {
 				s.rejected.Add(1)
@@ -183,13 +189,17 @@ func (p *peer) countReplaceable() (n int) {
 
 // relays returns the first candidates that this node reaches directly, as far as it knows.
 func (p *peer) relays() (some []id.Node) {
+	limit := maxRelayProbes
+	if p.isBusy() {
+		limit = 1
+	}
 	for _, node := range p.t.cfg.Relays(p.node) {
 		if relay := p.t.findPeer(node); relay != nil {
 			if now, _ := relay.path(); now.via != direct || now.remedy == suspended {
 				continue
 			}
 		}
-		if some = append(some, node); len(some) == maxRelayProbes {
+		if some = append(some, node); len(some) == limit {
 			break
 		}
 	}

@@ -79,7 +79,7 @@ func (o *outbox) runSpare(ctx context.Context, s *spare) *conn {
 	if err != nil {
 		return nil
 	}
-	me.forSpare = true
+	me.unwatched = true
 	c, err := t.connectAs(ctx, me, p, direct, o.purpose)
 	if err != nil {
 		t.cfg.Logger.Debug("no spare connection", "node", p.node, "for", o.purpose, "error", err)
@@ -178,7 +178,7 @@ func (p *peer) replaceIfDead(ctx context.Context, former *conn) {
 		return
 	}
 	began := time.Now()
-	c, err := p.t.connectVia(ctx, p, direct, purposeFetch)
+	c, err := p.t.connectAside(ctx, p, direct, purposeFetch)
 	if err != nil {
 		return
 	}

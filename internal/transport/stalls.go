@@ -95,11 +95,17 @@ func (t *Transport) watchStalls() {
 				p.measureDelays(t.cfg.PingInterval)
 				p.bulk.sweep(time.Now())
 			}
-			if now, _ := p.path(); now.remedy == suspended || p.hasStalled(time.Now(), anyPurpose) {
+			if p.needsCheck() {
 				p.checkPaths()
 			}
 		}
 	}
+}
+
+// needsCheck reports whether a connection to the peer has stalled, or no path is known to carry large packets.
+func (p *peer) needsCheck() bool {
+	now, _ := p.path()
+	return now.remedy == suspended || p.hasStalled(time.Now(), anyPurpose)
 }
 
 const anyPurpose purpose = 0
