@@ -209,3 +209,64 @@ func TestBriefStreamsAreBounded(t *testing.T) {
 		p.haveAtMostStreams(len(voters)+maxBriefStreams, pods)
 	})
 }
+
+func TestBriefStreamsOpenNoFasterThanTheyAreAnswered(t *testing.T) {
+	withPods(t, false, func(p *pods) {
+		_, pods := p.fleet(1, maxOpeningStreams+2, nil)
+		streams := pods[0].network.(*sockets).streamed
+		sendToAll := func() int {
+			for _, other := range pods[1:] {
+				streams.send(other.address(), []byte{labelType}, briefStream)
+			}
+			return len(streamsOf(pods[0])) - 1 // one leads to the voting node
+		}
+		for n := range pods[1:] {
+			p.net.SetLatency(podIP(2), podIP(3+n), 100*time.Millisecond)
+		}
+		if n := sendToAll(); n != maxOpeningStreams {
+			p.t.Errorf("%d streams are being opened", n)
+		}
+		time.Sleep(time.Second)
+		if n := sendToAll(); n != len(pods)-1 {
+			p.t.Errorf("after the receipts, there are %d streams", n)
+		}
+	})
+}
+
+func TestVotingNodeThatAnswersLateIsUsedAgain(t *testing.T) {
+	withPods(t, false, func(p *pods) {
+		voters, pods := p.fleet(1, 2, nil)
+		forwarder, voter := pods[0].network.(*sockets).forwarder, voters[0].config.Node
+		forwarder.avoid(voter)
+		forwarder.receive(envelope{kind: receiptType, from: voter, to: pods[0].config.Node}.encode(), nil)
+		if forwarder.avoids(voter) {
+			p.t.Error("the voting node is still avoided")
+		}
+	})
+}
+
+func TestLateReceiptsLengthenTheWaitUntilOneIsInTime(t *testing.T) {
+	withPods(t, false, func(p *pods) {
+		_, pods := p.fleet(1, 2, nil)
+		forwarder := pods[0].network.(*sockets).forwarder
+		confirms := func() bool {
+			fleet, to := forwarder.streams.routes.fleet.Load(), pods[1].config.Node
+			via, kind, _ := fleet.next(to, avoidsNone)
+			return forwarder.confirms(via, kind, envelope{from: fleet.self, to: to})
+		}
+		usual := pods[0].timing.forward
+		for round := range 2 {
+			p.net.SetLatency(podIP(1), podIP(2), usual*3/4)
+			if confirms() {
+				p.t.Fatalf("round %d: the first late receipt was awaited", round)
+			}
+			if time.Sleep(usual); !confirms() {
+				p.t.Fatalf("round %d: the second late receipt was not awaited", round)
+			}
+			p.net.SetLatency(podIP(1), podIP(2), 0)
+			if time.Sleep(4 * usual); !confirms() {
+				p.t.Fatalf("round %d: no receipt", round)
+			}
+		}
+	})
+}

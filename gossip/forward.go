@@ -30,6 +30,8 @@ const (
 	maxHops = 16
 	// maxUnconfirmed bounds the packets that wait for their receipts. Each has a goroutine.
 	maxUnconfirmed = 1024
+	// maxReceiptDoublings bounds the wait for a receipt to eight times timing.forward.
+	maxReceiptDoublings = 3
 )
 
 type envelope struct {
@@ -60,6 +62,9 @@ type forwarder struct {
 	mu       sync.Mutex
 	receipts map[uint64]chan struct{} // awaited ones, by number
 	silentAt map[id.Node]time.Time    // when voting nodes last failed to answer
+	// A late receipt shows that the nodes on the way are busy, and that a brief stream has only added to their work.
+	// So the wait doubles with each, until a receipt arrives in time.
+	doublings int
 }
 
 func newForwarder(streams *packetStreams, deliver func([]byte, net.Addr)) *forwarder {
@@ -111,6 +116,8 @@ func (f *forwarder) confirms(via hop, kind streamKind, e envelope) bool {
 	receipt := make(chan struct{}, 1)
 	f.mu.Lock()
 	f.receipts[e.number] = receipt
+	usual, sent := f.streams.routes.timing.forward, time.Now()
+	wait := usual << f.doublings
 	f.mu.Unlock()
 	defer func() {
 		f.mu.Lock()
@@ -120,8 +127,13 @@ func (f *forwarder) confirms(via hop, kind streamKind, e envelope) bool {
 	f.pass(via, kind, e)
 	select {
 	case <-receipt:
+		if time.Since(sent) < usual {
+			f.mu.Lock()
+			f.doublings = 0
+			f.mu.Unlock()
+		}
 		return true
-	case <-time.After(f.streams.routes.timing.forward):
+	case <-time.After(wait):
 	case <-f.streams.ctx.Done():
 	}
 	return false
@@ -166,9 +178,18 @@ func (f *forwarder) receive(frame []byte, from net.Addr) {
 		f.deliver(e.packet, from)
 		f.route(fleet, envelope{kind: receiptType, hops: maxHops, from: fleet.self, to: e.from, number: e.number})
 	default:
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		wakeup.Send(f.receipts[e.number]) // nil, if it is late
+		f.takeReceipt(e)
+	}
+}
+
+func (f *forwarder) takeReceipt(e envelope) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.silentAt, e.from) // a voting node that was only slow is still cheaper than the ring
+	if awaited, inTime := f.receipts[e.number]; inTime {
+		wakeup.Send(awaited)
+	} else {
+		f.doublings = min(f.doublings+1, maxReceiptDoublings)
 	}
 }
 

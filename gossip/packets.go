@@ -31,6 +31,9 @@ const (
 	maxInboundStreams = 1024
 	// maxBriefStreams bounds a pod's sockets and dials while its envelopes get lost. memberlist's pings fall back to TCP.
 	maxBriefStreams = 8
+	// maxOpeningStreams bounds the brief streams that have no receipt yet. An overload delays all envelopes, and the
+	// handshakes of brief streams would add to it. So a pod opens them no faster than other nodes answer.
+	maxOpeningStreams = 2
 )
 
 // streamKind says how long an idle stream stays open.
@@ -44,8 +47,9 @@ const (
 
 // outbound holds the frames for one node.
 type outbound struct {
-	queue chan []byte
-	kind  atomic.Uint32 // the most lasting streamKind that was asked for
+	queue     chan []byte
+	kind      atomic.Uint32 // the most lasting streamKind that was asked for
+	confirmed atomic.Bool   // a receipt has arrived on the present stream
 }
 
 func (o *outbound) idleTime(t timing) time.Duration {
@@ -96,13 +100,17 @@ func (p *packetStreams) send(to netip.AddrPort, packet []byte, kind streamKind) 
 }
 
 func (p *packetStreams) hasRoomLocked(kind streamKind) bool {
-	brief := 0
+	brief, opening := 0, 0
 	for _, out := range p.queues {
 		if streamKind(out.kind.Load()) == briefStream {
 			brief++
+			if !out.confirmed.Load() {
+				opening++
+			}
 		}
 	}
-	return len(p.queues) < defaultLimits.nodes && (kind != briefStream || brief < maxBriefStreams)
+	hasBriefRoom := brief < maxBriefStreams && opening < maxOpeningStreams
+	return len(p.queues) < defaultLimits.nodes && (kind != briefStream || hasBriefRoom)
 }
 
 // start runs f on a goroutine that wait waits for, unless the context has ended.
@@ -134,6 +142,7 @@ func (p *packetStreams) carry(to netip.AddrPort, out *outbound) {
 // stream dials a node, and writes frames until the stream breaks or is idle. It reports whether a receipt has arrived.
 func (p *packetStreams) stream(to netip.AddrPort, out *outbound) (worked bool) {
 	timing := p.routes.timing
+	out.confirmed.Store(false)
 	dialing, cancel := context.WithTimeout(p.ctx, timing.contact)
 	conn, err := p.routes.Dial(vnet.WithSmallSegments(dialing, true), to.String())
 	cancel()
@@ -141,11 +150,10 @@ func (p *packetStreams) stream(to netip.AddrPort, out *outbound) (worked bool) {
 		return false
 	}
 	defer context.AfterFunc(p.ctx, func() { _ = conn.Close() })()
-	var confirmed atomic.Bool
 	broken := make(chan struct{})
 	go func() {
 		defer close(broken)
-		for receipt := make([]byte, 1); ; confirmed.Store(true) {
+		for receipt := make([]byte, 1); ; out.confirmed.Store(true) {
 			if _, err := io.ReadFull(conn, receipt); err != nil || conn.SetReadDeadline(time.Time{}) != nil {
 				return
 			}
@@ -154,7 +162,7 @@ func (p *packetStreams) stream(to netip.AddrPort, out *outbound) (worked bool) {
 	writeFrames(conn, out, broken, timing)
 	_ = conn.Close()
 	<-broken
-	return confirmed.Load()
+	return out.confirmed.Load()
 }
 
 // writeFrames asks for a receipt with the first frame, and then so rarely that at most one is outstanding.
