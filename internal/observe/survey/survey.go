@@ -37,6 +37,8 @@ type Surveyor struct {
 	NameOf    func(ulid string) string
 	Pair      func() sites.Pair
 	Upgrade   func() clusterstatus.UpgradeFacts
+
+	pings pings
 }
 
 const (
@@ -82,9 +84,12 @@ func (v *Surveyor) fetchReport(ctx context.Context, from gossip.Node) (*clusters
 		return nil, clusterstatus.ErrDown
 	}
 	answered := make(chan bool, 1)
-	ping := func() { answered <- v.Peers.Gossip().Responds(from.ID) }
+	ping := func() { answered <- v.pings.responds(from.ID, v.Peers.Gossip().Responds) }
 	early := time.AfterFunc(pingAfter, ping)
 	answer, err := v.Transport.Call(ctx, from.ID, rpc.MethodReport, nil)
+	if isLate := errors.Is(err, context.DeadlineExceeded); !isLate {
+		v.pings.forget(from.ID)
+	}
 	if isUnsent := early.Stop(); isUnsent && err != nil {
 		ping()
 	}
