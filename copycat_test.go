@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/internal/ability"
-	"github.com/copycat-replication/copycat/internal/structure/typed"
 	"github.com/copycat-replication/copycat/internal/testing/nodetest"
 	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -113,26 +112,13 @@ func TestDefaultCodec(t *testing.T) {
 func TestTypedBaseWithAnEscapedReplacementIsTheInitialState(t *testing.T) {
 	m := TypedMachine[[]string, int, int]{Initial: func() []string { return []string{"\xff", "\ufffd"} }}.newCopy()
 	err := m.Restore(strings.NewReader(ability.TypedHeader + `["\ufffd","` + "\ufffd" + `"]` + "\n"))
-	m.View(func(state *[]string) {
-		if err != nil || (*state)[0] != "\xff" {
-			t.Errorf("the state is %+q, %v", *state, err)
+	viewErr := m.View(t.Context(), true, func(state []string) {
+		if err != nil || state[0] != "\xff" {
+			t.Errorf("the state is %+q, %v", state, err)
 		}
 	})
-}
-
-func TestTypedResultIsClonedOnlyForACaller(t *testing.T) {
-	m := TypedMachine[int, int, *int]{Apply: func(n *int, add int, _ Commit) *int { *n += add; return n }}.newCopy()
-	apply := func() *int {
-		first, _ := m.Apply(1, [][]byte{[]byte("1"), []byte("1")})[0].(typed.Result[*int])
-		return first.Value
-	}
-	var own *int
-	m.View(func(state *int) { own = state })
-	if apply() != own {
-		t.Error("a result that nobody waits for is cloned")
-	}
-	if m.Proposing.Add(1); *apply() != 3 {
-		t.Error("a result shows the next change")
+	if viewErr != nil {
+		t.Error(viewErr)
 	}
 }
 

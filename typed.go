@@ -110,8 +110,7 @@ func (t *Typed[S, C, R]) Propose(ctx context.Context, change C) (result R, err e
 	if err := t.machine.CheckComplete(); err != nil {
 		return result, &ProposalError{Structure: t.id, Proposal: data, Err: fmt.Errorf("%w: %w", ErrNeverCommitted, err)}
 	}
-	t.machine.Proposing.Add(1)
-	defer t.machine.Proposing.Add(-1)
+	defer t.machine.AwaitResult(data)()
 	applied, err := t.sub.ProposeAndWait(ctx, data)
 	r, _ := applied.(typed.Result[R])
 	if errors.Is(r.Err, ErrCopyIncomplete) {
@@ -131,21 +130,20 @@ func (t *Typed[S, C, R]) Send(ctx context.Context, change C) error {
 
 // View calls read once the state is as current as level requires. Changes wait meanwhile. read must
 // not change the state, keep references into it, or call t. The errors are those of Subscription.Read, and ErrCopyIncomplete.
-func (t *Typed[S, C, R]) View(ctx context.Context, level ReadLevel, read func(state S)) (err error) {
+//
+// At every level, View also waits while Apply runs, or while Apply waits for another View. If ctx ends meanwhile,
+// View returns its error and does not call read.
+func (t *Typed[S, C, R]) View(ctx context.Context, level ReadLevel, read func(state S)) error {
 	if read == nil {
 		return fmt.Errorf("%w: View needs a function", ErrInvalidOptions)
 	}
 	if err := t.Read(ctx, level); err != nil {
 		return err
 	}
-	t.machine.View(func(state *S) {
-		if incomplete := t.machine.CheckComplete(); incomplete != nil && level != LocalRead { // a change may have followed the barrier
-			err = fmt.Errorf("structure %s: %w", t.id, incomplete)
-			return
-		}
-		read(*state)
-	})
-	return err
+	if err := t.machine.View(ctx, level != LocalRead, read); err != nil {
+		return fmt.Errorf("structure %s: %w", t.id, err)
+	}
+	return nil
 }
 
 // Codec converts values to bytes and back. Its methods must be safe for concurrent use, and their

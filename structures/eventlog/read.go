@@ -79,7 +79,7 @@ func (l *Log[T]) scan(ctx context.Context, from uint64, level []copycat.ReadLeve
 		var page []record
 		var truncated error
 		var extended <-chan struct{}
-		err := l.handle.View(func() {
+		err := l.handle.ViewContext(ctx, func() {
 			if !follow {
 				end = min(end, l.machine.next)
 			}

@@ -305,7 +305,7 @@ func (r *trial) compare() {
 		same(r.t, backward, r.model.entries.list(span))
 
 		events, err := since(m.state.History, m.state.Revision, from)
-		past, pastErr := m.entriesAt(from - 1)
+		past, pastErr := m.entriesAt(r.t.Context(), from-1)
 		if len(want) > modelHistory && from < r.model.revision {
 			wantError(r.t, err, ErrCompacted)
 			wantError(r.t, pastErr, ErrCompacted)

@@ -22,7 +22,7 @@ func (m *Map[T]) ViewAt(ctx context.Context, revision uint64) (*View[T], error) 
 	var entries kvstate.Table
 	err := m.catchUp(ctx, revision)
 	if err == nil {
-		entries, err = m.entriesAt(revision)
+		entries, err = m.entriesAt(ctx, revision)
 	}
 	if err != nil {
 		return nil, m.handle.Wrap("read", err)
@@ -41,10 +41,10 @@ func (s *store) catchUp(ctx context.Context, revision uint64) error {
 }
 
 // entriesAt clones the local copy's entries, and undoes the events after a revision outside the lock.
-func (s *store) entriesAt(revision uint64) (entries kvstate.Table, _ error) {
+func (s *store) entriesAt(ctx context.Context, revision uint64) (entries kvstate.Table, _ error) {
 	var history kvstate.History
 	var newest uint64
-	err := s.handle.Exclusive(func() { entries, history, newest = s.state.Entries.Clone(), s.state.History, s.state.Revision })
+	err := s.handle.Clone(ctx, func() { entries, history, newest = s.state.Entries.Clone(), s.state.History, s.state.Revision })
 	if err != nil {
 		return kvstate.Table{}, err
 	}

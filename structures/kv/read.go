@@ -49,7 +49,7 @@ func (m *Map[T]) Get(ctx context.Context, key string, level ...copycat.ReadLevel
 		err = m.handle.Sync(m.handle.Reading(ctx, level, base.Keys{Start: key, Single: true}), level)
 	}
 	if err == nil {
-		err = m.handle.View(func() { r = m.state.Entries.Get(key) })
+		err = m.handle.ViewContext(ctx, func() { r = m.state.Entries.Get(key) })
 	}
 	if err != nil {
 		return Entry[T]{}, m.handle.Wrap("get", err)
@@ -83,7 +83,7 @@ func (m *Map[T]) View(ctx context.Context, level ...copycat.ReadLevel) (*View[T]
 	v := &View[T]{m: m}
 	err := m.handle.Sync(ctx, level)
 	if err == nil {
-		err = m.handle.Exclusive(func() { v.entries, v.revision = m.state.Entries.Clone(), m.state.Revision })
+		err = m.handle.Clone(ctx, func() { v.entries, v.revision = m.state.Entries.Clone(), m.state.Revision })
 	}
 	if err != nil {
 		return nil, m.handle.Wrap("read", err)

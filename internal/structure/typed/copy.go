@@ -4,16 +4,16 @@ package typed
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"sync"
-	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/internal/ability"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/internal/structure/roundtrip"
+	"github.com/copycat-replication/copycat/internal/sys/iolock"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
@@ -39,13 +39,13 @@ type Spec[S, C, R any] struct {
 type Copy[S, C, R any] struct {
 	spec Spec[S, C, R]
 
-	mu    sync.RWMutex // guards state against View
+	mu    iolock.RWMutex // guards state against View
 	state S
 
 	initial bool // state is what Initial returned
 
-	Proposing atomic.Int32 // calls of Propose that wait for a result
-	mayShare  bool         // a result can refer to the state
+	mayShare bool           // a result can refer to the state
+	awaited  awaitedChanges // empty unless mayShare
 
 	json *roundtrip.StateCodec[S] // replaces a StateCodec that is JSONCodec
 	// The shapes are nil unless the codec is JSON.
@@ -116,11 +116,28 @@ func (m *Copy[S, C, R]) Encode(change C) ([]byte, error) {
 	return data, err
 }
 
-// View calls read while no change is applied.
-func (m *Copy[S, C, R]) View(read func(state *S)) {
-	m.mu.RLock()
+// AwaitResult announces that a caller waits for the result of an encoded change, until it calls done.
+func (m *Copy[S, C, R]) AwaitResult(change []byte) (done func()) {
+	if !m.mayShare {
+		return func() {}
+	}
+	return m.awaited.add(change)
+}
+
+// View calls read while no change is applied. It fails if ctx ends while it waits, or if it needs a complete copy and
+// has none: a change may have followed the caller's barrier.
+func (m *Copy[S, C, R]) View(ctx context.Context, needsComplete bool, read func(state S)) error {
+	if err := m.mu.RLock(ctx); err != nil {
+		return fmt.Errorf("wait for Apply: %w", err)
+	}
 	defer m.mu.RUnlock()
-	read(&m.state)
+	if needsComplete {
+		if err := m.CheckComplete(); err != nil {
+			return err
+		}
+	}
+	read(m.state)
+	return nil
 }
 
 func (m *Copy[S, C, R]) decode(data []byte) (C, error) {
@@ -147,13 +164,14 @@ func (m *Copy[S, C, R]) ApplyCommit(c api.Commit, changes [][]byte) []any {
 		if c.Position = call; i < len(changes)-1 {
 			c.Position = raftgroup.ChangePosition(call, uint32(i+1))
 		}
+		isAwaited := m.awaited.has(data) // first, because a codec may work in place
 		change, err := m.decode(data)
 		m.losses().NoteChange(c.First, data, m.changeShape, err)
 		r := Result[R]{Err: err}
 		if err == nil {
 			r.Value, r.Err = m.spec.Apply(&m.state, change, c), m.CheckComplete()
 		}
-		if m.mayShare && m.Proposing.Load() > 0 { // now, because the next change may alter what the result refers to
+		if isAwaited { // now, because the next change may alter what the result refers to
 			r.Value = roundtrip.Clone(r.Value)
 		}
 		results[i] = r

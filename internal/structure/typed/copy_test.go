@@ -44,6 +44,23 @@ func captureAfter[N ~int](t *testing.T, word string) (write func(io.Writer) erro
 	return write
 }
 
+func TestResultIsClonedOnlyForItsCaller(t *testing.T) {
+	m := NewCopy(Spec[int, string, *int]{Apply: func(n *int, _ string, _ api.Commit) *int { *n++; return n }, ChangeCodec: textCodec{}})
+	apply := func() (own, other *int) {
+		results := m.Apply(1, [][]byte{[]byte("own"), []byte("other")})
+		return results[0].(Result[*int]).Value, results[1].(Result[*int]).Value
+	}
+	first, second := m.AwaitResult([]byte("own")), m.AwaitResult([]byte("own"))
+	first()
+	if own, other := apply(); *own != 1 || other != &m.state {
+		t.Errorf("the caller's result is %d, and the other result is cloned: %t", *own, other != &m.state)
+	}
+	second()
+	if own, _ := apply(); own != &m.state || len(m.awaited.callers) > 0 {
+		t.Error("a result that nobody waits for is cloned")
+	}
+}
+
 func TestSnapshotHoldsTheCapturedState(t *testing.T) {
 	var snapshot strings.Builder
 	if err := captureAfter[int](t, "a")(&snapshot); err != nil || snapshot.String() != ability.TypedHeader+`{"a":1}` {

@@ -1,4 +1,4 @@
-// Package iolock has the mutex for critical sections that wait for a disk, the network or a timer.
+// Package iolock has the mutexes for critical sections that wait for a disk, the network or a timer.
 //
 // While a goroutine waits for a sync.Mutex, testing/synctest does not advance its clock. If the holder waits for
 // that clock, both wait forever. Waiting for a channel has no such effect.

@@ -210,12 +210,12 @@ func (h *handle) Sync(ctx context.Context, levels []copycat.ReadLevel) error {
 	return nil
 }
 
-// Read is Sync followed by View.
+// Read is Sync followed by ViewContext.
 func (h *handle) Read(ctx context.Context, levels []copycat.ReadLevel, read func()) error {
 	if err := h.Sync(ctx, levels); err != nil {
 		return err
 	}
-	return h.View(read)
+	return h.ViewContext(ctx, read)
 }
 
 // ReadDelay returns how long the local replica hides a committed command.

@@ -26,7 +26,7 @@ type keysMark struct{}
 // Reading returns the context for a read of only some keys, which then does not wait for the expiry of others.
 // It marks only linearizable reads, since those with bounded staleness share their barriers.
 func (r *Replica) Reading(ctx context.Context, levels []copycat.ReadLevel, keys Keys) context.Context {
-	if r.NextDeadline().IsZero() || slices.ContainsFunc(levels, func(l copycat.ReadLevel) bool { return l != copycat.Linearizable }) {
+	if r.nextDeadline(ctx).IsZero() || slices.ContainsFunc(levels, func(l copycat.ReadLevel) bool { return l != copycat.Linearizable }) {
 		return ctx
 	}
 	return context.WithValue(ctx, keysMark{}, keys)
@@ -36,7 +36,7 @@ func (r *Replica) Reading(ctx context.Context, levels []copycat.ReadLevel, keys 
 func (r *Replica) IgnoresTimers(ctx context.Context, now time.Time) (ignores bool) {
 	keys, marked := ctx.Value(keysMark{}).(Keys)
 	if m, ok := r.machine.(KeyExpirer); ok && marked {
-		_ = r.View(func() { ignores = !m.Expires(keys, now) }) // the read reports that the replica has stopped
+		_ = r.ViewContext(ctx, func() { ignores = !m.Expires(keys, now) }) // the read reports the error
 	}
 	return ignores
 }

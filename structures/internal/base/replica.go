@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/ability"
+	"github.com/copycat-replication/copycat/internal/sys/iolock"
 	"github.com/copycat-replication/copycat/structures"
 )
 
@@ -46,7 +47,9 @@ type Replica struct {
 	sessionUsers atomic.Int64 // see Handle.Session
 	supervision  latch        // of Handle.supervise
 
-	mu      sync.RWMutex
+	cloning sync.Mutex // see Clone
+
+	mu      iolock.RWMutex
 	machine state
 	version byte // the newest format version that the state was built from, and so that of its snapshots
 	surplus surplus
@@ -80,8 +83,13 @@ func (r *Replica) ChecksSnapshotKind() {}
 func (r *Replica) ReadyMadeKind() string { return r.format.Kind.String() }
 
 // View calls read while the state cannot change. Calls may overlap. read must not block or run user code.
-func (r *Replica) View(read func()) error {
-	r.mu.RLock()
+func (r *Replica) View(read func()) error { return r.ViewContext(context.Background(), read) }
+
+// ViewContext is View for a program's read. It returns the error of ctx if that ends while it waits for a long change.
+func (r *Replica) ViewContext(ctx context.Context, read func()) error {
+	if err := r.mu.RLock(ctx); err != nil {
+		return err
+	}
 	defer r.mu.RUnlock()
 	if r.err == nil {
 		read()
@@ -89,7 +97,17 @@ func (r *Replica) View(read func()) error {
 	return r.err
 }
 
-// Exclusive is View without overlap, as cloning a B-tree requires.
+// Clone is ViewContext for a read that clones a Tree. A clone writes fields that only changes and other clones use,
+// so it may run beside other reads, but not beside another clone.
+func (r *Replica) Clone(ctx context.Context, clone func()) error {
+	return r.ViewContext(ctx, func() {
+		r.cloning.Lock()
+		defer r.cloning.Unlock()
+		clone()
+	})
+}
+
+// Exclusive is View without overlap.
 func (r *Replica) Exclusive(read func()) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -138,8 +156,15 @@ func (r *Replica) Guard(ctx context.Context) (_ context.Context, stop context.Ca
 // Done closes when the replica has stopped.
 func (r *Replica) Done() <-chan struct{} { return r.done }
 
-// Err returns why the replica has stopped, or nil.
-func (r *Replica) Err() error { return r.View(func() {}) }
+// Err returns why the replica has stopped, or nil. It does not wait for a running change.
+func (r *Replica) Err() error {
+	select {
+	case <-r.done:
+		return r.err // which no longer changes
+	default:
+		return nil
+	}
+}
 
 // update runs change and wakes the waiters, unless the replica has stopped. An error stops it.
 func (r *Replica) update(change func() error) {
@@ -247,9 +272,12 @@ func (r *Replica) StateDigest() []byte {
 }
 
 // NextDeadline implements copycat.TimerHandler.
-func (r *Replica) NextDeadline() (deadline time.Time) {
+func (r *Replica) NextDeadline() time.Time { return r.nextDeadline(context.Background()) }
+
+// nextDeadline is also zero if ctx ends first.
+func (r *Replica) nextDeadline(ctx context.Context) (deadline time.Time) {
 	if r.timers != nil {
-		_ = r.View(func() { deadline = r.timers.NextDeadline() }) // a stopped replica has none
+		_ = r.ViewContext(ctx, func() { deadline = r.timers.NextDeadline() }) // a stopped replica has none
 	}
 	return deadline
 }
