@@ -116,7 +116,7 @@ func (c *Channels) Applied() { c.handle.Applied() }
 // time ([ErrBufferReused]). Failures arrive on Errors. Closing the channel unsubscribes.
 //
 // A send that has returned is committed or reported, also at Shutdown. A send blocks forever once Errors has closed,
-// so select on Done too.
+// so select on Done too. Errors closes sooner if you close this channel.
 func (c *Channels) Proposals() chan<- []byte { return c.handle.Proposals() }
 
 // Propose proposes a copy of change, and returns once this copy has confirmed it, or a snapshot that contains it. Without
@@ -133,7 +133,8 @@ func (c *Channels) Propose(ctx context.Context, change []byte) error {
 // finally block further changes (ConditionUnreadErrors). So do not propose from the goroutine that reads it.
 //
 // The end of the subscription drops no proposal error. Those that do not fit into the channel wait while a reader takes
-// one each second, at Shutdown for up to 5 s. The rest then arrives as one last error, made by errors.Join.
+// one each second, at Shutdown for at least 5 s. The rest then arrives as one last error, made by errors.Join.
+// [CopyCat.SubscribeToDataStructure] says when the channel closes.
 func (c *Channels) Errors() <-chan error { return c.handle.Errors() }
 
 // ReadBarrier waits until this copy has confirmed all that was committed anywhere before the call. A read of the copy
@@ -175,7 +176,8 @@ func (c *Channels) Done() <-chan struct{} { return c.sub.Done() }
 func (c *Channels) Err() error { return c.handle.ExplainEnd(c.sub.Err()) }
 
 // Unsubscribe refuses further changes, and waits until the earlier ones, including those sent on Proposals, are
-// confirmed or reported. Keep the loop running until Commits closes.
+// confirmed or reported. Keep the loop running until Commits closes. Without a quorum, it does not wait for a change
+// whose Propose has returned ErrOutcomeUnknown.
 //
 // If ctx ends first, the error is that of ctx. The subscription continues to settle those changes, unless the loop
 // stalls: it has unconfirmed changes, and neither receives nor confirms one for three seconds, or its provider blocks for that long.

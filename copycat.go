@@ -174,9 +174,9 @@ type CopyCat interface {
 	// It reports ErrUndelivered if it could not deliver a committed change. It then closes the commit channel, and last the error channel.
 	//
 	// The channels close in the same order if the structure is deleted or rebuilt, and at Shutdown or Leave. Stop sending
-	// when the commit channel closes. So that a loop which also sends can get that far, sends are still taken and reported
-	// while it works off the last commits, and for up to three seconds after that, or half a second at Shutdown and Leave. The error
-	// channel then closes, and further sends block forever. If your loop can pause for seconds, select on the error channel beside each send.
+	// when the commit channel closes. So that a loop which also sends can get that far, CopyCat accepts sends and reports them
+	// as failed until you close the propose channel or your loop has taken no commit for five seconds. The error channel then
+	// closes, and further sends block forever. If your loop can pause that long, select on the error channel beside each send.
 	SubscribeToDataStructure(id *ID, provider SnapshotProvider) (chan<- []byte, <-chan []byte, <-chan error, SnapshotConsumer, error)
 
 	// SubscribeToDataStructureWithStringID is SubscribeToDataStructure with the ID as text. It returns ErrMalformedID
@@ -267,10 +267,10 @@ type CopyCat interface {
 	// All subscriptions end, and report their unresolved proposals. When Shutdown returns, the node's goroutines have
 	// ended, and its ports and files are free. There are two exceptions. The goroutine of memberlist's last probe may
 	// remain for some seconds, which matters to tests that look for leaks. And if a propose channel is still open, its
-	// error channel may close after Shutdown has returned.
+	// error channel closes after Shutdown has returned.
 	//
-	// You may call Shutdown from a SnapshotProvider, or from the goroutine that reads a commit channel. A second call
-	// does nothing, except that it waits for a call that is in progress.
+	// You may call Shutdown from a state machine, from a SnapshotProvider, or from the goroutine that reads a commit
+	// channel. A second call does nothing, except that it waits for a call that is in progress.
 	//
 	// All of Shutdown's waits together end within 25 s. Only a lock that a copycat command holds through this node can
 	// delay it further, until the command ends or the lock's TTL is over. Shutdown finishes the node's work in this order:
@@ -285,6 +285,9 @@ type CopyCat interface {
 	//  5. It refuses new calls of [Call], and closes the sharded stores. It waits up to two seconds for those stores and
 	//     for running call handlers.
 	//  6. It expires the sessions that have a TTL, so that their locks pass on. It waits up to two seconds for that to commit.
+	//  7. It closes its ports and files, and waits for each state machine's running call, such as Apply, Restore or the
+	//     writing of a snapshot. You may then close what your state machines use. If a call still runs when the 25 s are
+	//     over, Shutdown logs an error and returns. It skips this wait if a state machine or a provider has called it.
 	//
 	// It also waits in these cases:
 	//

@@ -242,7 +242,8 @@ func (s *Subscription) Send(ctx context.Context, change []byte) error {
 //
 // If nobody reads the channel, CopyCat drops the oldest warnings. It keeps the proposal errors, which count against
 // Config.WindowBytes and finally block Send and Propose. So do not propose from the goroutine that reads the channel,
-// because that goroutine could wait for itself.
+// because that goroutine could wait for itself. If nobody reads during Shutdown, the errors that do not fit into the
+// channel arrive as one last error, made by errors.Join.
 func (s *Subscription) Errors() <-chan error { return s.sub.Errors() }
 
 // Done returns a channel that closes when the state machine receives no more changes. From then on, direct reads of the
@@ -255,7 +256,8 @@ func (s *Subscription) Err() error { return s.sub.Err() }
 
 // Unsubscribe ends the subscription. It refuses new proposals, and waits until each earlier proposal is applied or has
 // failed. It also waits for a snapshot that is due, or that this node has just produced. If ctx ends first, Unsubscribe
-// returns the error of ctx, and the subscription still ends once that work is done.
+// returns the error of ctx, and the subscription still ends once that work is done. It returns nil only once no call of
+// the state machine is running, also after Shutdown.
 //
 // Without a quorum, it does not wait for a change whose Propose has returned ErrOutcomeUnknown. That change may still
 // commit later. It does wait for the changes of Send, and for calls of Propose that have not returned.

@@ -39,6 +39,8 @@ type Host struct {
 	parked      parkedReplicas
 	subscribers subscribers
 	joins       joins
+
+	stoppingMachines []stoppingMachine
 }
 
 // NewHost opens the replicas that the log store holds. Nothing runs before
@@ -142,7 +144,7 @@ func (h *Host) Tick() {
 // nothing back.
 func (h *Host) Step() bool { return h.rt.Step() }
 
-// Close ends all subscriptions and goroutines. Proposals that are not settled
+// Close ends all subscriptions and goroutines, except for the calls that AwaitMachines waits for. Proposals that are not settled
 // are reported on their error channels first, and sessions with a TTL expire. It does not close the log store,
 // the snapshot store or the network, and must be called before those are closed.
 func (h *Host) Close() error {
@@ -157,9 +159,7 @@ func (h *Host) Close() error {
 	h.mu.Unlock()
 
 	h.env.Stop()
-	for _, s := range subs {
-		s.Shut()
-	}
+	h.shut(subs)
 	if !started {
 		close(h.env.WorkersDone)
 	}

@@ -91,9 +91,7 @@ func (h *Host) vacate(ctx context.Context) error {
 	}
 	h.mu.Unlock()
 	h.rt.Watch.WakeLeaders(ordered)
-	for _, s := range subs {
-		s.Shut()
-	}
+	h.shut(subs)
 	for _, s := range subs {
 		if err := h.env.Tasks.Await(ctx, s.Ended()); err != nil {
 			return &VacateError{Left: h.Groups(), Also: h.Unsettled(), Err: err}

@@ -22,8 +22,11 @@ func (s *Subscription) named(err error) error { return s.inner().Named(err) }
 func (s *Subscription) Propose() chan<- []byte { return s.inner().Propose() }
 
 // CloseErrors takes over the error channel of a copycat.Channels, which must have a buffer. It is called once, after Errors
-// has closed, and does not block. It reports the late sends on Propose there, and closes out when it takes no more of them.
-func (s *Subscription) CloseErrors(out chan error) { s.inner().CloseErrors(out) }
+// has closed, and does not block. It reports unread and then the late sends on Propose there, and closes out when it takes
+// no more of them.
+func (s *Subscription) CloseErrors(out chan error, unread []error) {
+	s.inner().CloseErrors(out, unread)
+}
 
 // Flush waits until each change whose send on the propose channel has returned is ordered before later
 // proposals, or is reported. It returns earlier if ctx ends.
@@ -114,7 +117,7 @@ func (s *Subscription) ReadBarrier(ctx context.Context) error {
 }
 
 // Unsubscribe refuses what is proposed from now on, and waits until what was proposed is
-// settled and applied, or ctx ends. With channels, the consumer must go on receiving until they close.
+// settled and applied, or ctx ends. It returns nil only once no call of the state machine runs. With channels, the consumer must go on receiving until they close.
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
 	ctx, stop := s.QuorumContext(ctx)
 	defer stop()

@@ -53,8 +53,8 @@ type ChannelHandle interface {
 	// end of each entry. Whenever the reader has confirmed as many changes as one more entry has, but not all, ApplyBatch
 	// calls progress with the number of changes at the start of the batch that are certainly confirmed.
 	ApplyBatch(changes [][]byte, ends []int, progress func(confirmed int))
-	// Unconfirmed counts the changes and nils that were delivered and are not confirmed. It must not block.
-	Unconfirmed() int
+	// Backlog counts the receives and the confirmations that the reader has yet to make. It must not block.
+	Backlog() int
 }
 
 // Dropper is a state machine that continues after data that it does not know. Dropped describes such data

@@ -47,6 +47,7 @@ func (n *Node) Shutdown() {
 		}
 		n.closeParts()
 	})
+	n.awaitMachines() // outside Do, because a state machine that calls Shutdown too cannot return before Do does
 }
 
 // isOrderly reports whether the node has come up, and does not act as if it had crashed.

@@ -269,10 +269,11 @@ func (c *Copy) Progress() Progress {
 	return Progress{Sent: c.sent, Received: c.receivedLocked(), Confirmed: c.confirmed}
 }
 
-// Unconfirmed implements ability.ChannelHandle.
-func (c *Copy) Unconfirmed() int {
+// Backlog implements ability.ChannelHandle.
+func (c *Copy) Backlog() int {
 	p := c.Progress()
-	return int(p.Sent - p.Confirmed)
+	unread, unconfirmed := p.Sent-p.Received, p.Sent-p.Confirmed
+	return int(unread + unconfirmed)
 }
 
 // Abandon ends a subscription of c without waiting for the program.
@@ -316,8 +317,8 @@ var (
 // ApplyBatch implements ability.ChannelHandle.
 func (noCopy) ApplyBatch([][]byte, []int, func(int)) {}
 
-// Unconfirmed implements ability.ChannelHandle.
-func (noCopy) Unconfirmed() int { return 0 }
+// Backlog implements ability.ChannelHandle.
+func (noCopy) Backlog() int { return 0 }
 
 // ActsForAnotherProcess marks the session as one without state, which produces and loads no snapshots.
 func (noCopy) ActsForAnotherProcess() {}

@@ -1,7 +1,6 @@
 package channels
 
 import (
-	"errors"
 	"time"
 
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -52,7 +51,7 @@ func (q *errorQueue) collect(sub *raftgroup.Subscription, translate func(error) 
 	}
 }
 
-// collectRest takes all errors of a subscription that is done, which would drop those that stay unread.
+// collectRest takes all errors of a subscription that is done.
 func (q *errorQueue) collectRest(sub *raftgroup.Subscription, translate func(error) error) {
 	for {
 		out, first := q.head()
@@ -97,8 +96,9 @@ func (q *errorQueue) pop() {
 	q.queue = q.queue[1:]
 }
 
-// finish hands the queue to a reader that keeps reading. It returns how many errors it had to join.
-func (q *errorQueue) finish(shutdown <-chan struct{}) (joined int) {
+// finish hands the queue to a reader that keeps reading, so that a program which exits after Shutdown has seen its
+// errors. It returns those that the reader has not taken in time.
+func (q *errorQueue) finish(shutdown <-chan struct{}) (unread []error) {
 	var overdue <-chan time.Time
 	for len(q.queue) > 0 {
 		select {
@@ -107,23 +107,10 @@ func (q *errorQueue) finish(shutdown <-chan struct{}) (joined int) {
 		case <-shutdown:
 			shutdown, overdue = nil, time.After(shutdownGrace)
 		case <-overdue:
-			return q.joinRest()
+			return q.queue
 		case <-time.After(errorGrace):
-			return q.joinRest()
+			return q.queue
 		}
 	}
-	return 0
-}
-
-// joinRest leaves the whole queue in the channel as one error, so that no goroutine waits for a reader.
-func (q *errorQueue) joinRest() int {
-	rest := q.queue
-	q.queue = nil
-	select {
-	case oldest := <-q.out: // frees a slot
-		rest = append([]error{oldest}, rest...)
-	default:
-	}
-	q.out <- errors.Join(rest...)
-	return len(rest)
+	return nil
 }

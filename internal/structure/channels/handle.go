@@ -68,10 +68,11 @@ func (h *Handle) serve() {
 	h.close()
 	close(h.closed)
 	h.errs.collectRest(h.sub, h.translate)
-	if n := h.errs.finish(h.cfg.Node.Done()); n > 0 {
-		h.cfg.Log.Warn("a subscription has ended with unread errors", "structure", h.cfg.Structure.String(), "count", n)
+	unread := h.errs.finish(h.cfg.Node.Done())
+	if len(unread) > 0 {
+		h.cfg.Log.Warn("a subscription has ended with unread errors", "structure", h.cfg.Structure.String(), "count", len(unread))
 	}
-	h.sub.CloseErrors(h.errs.out)
+	h.sub.CloseErrors(h.errs.out, unread)
 }
 
 // translate restates an error about the state machine for a program that has none. Nil drops the error.

@@ -30,6 +30,8 @@ func TestLoopAnswersItsLastCommits(t *testing.T) {
 	}{
 		"its first send":           {1, 300 * time.Millisecond, "Shutdown"},
 		"long work and a deletion": {1, 2 * time.Second, "deletion"},
+		"long work and a Shutdown": {1, 4 * time.Second, "Shutdown"},
+		"a very slow backlog":      {3, 4 * time.Second, "Shutdown"},
 		"a long backlog":           {60, 200 * time.Millisecond, "Shutdown"},
 		"a slow backlog":           {3, 900 * time.Millisecond, "Shutdown"},
 		"its own Shutdown":         {5, 300 * time.Millisecond, ""},
@@ -73,6 +75,41 @@ func TestLoopAnswersItsLastCommits(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestErrorChannelClosesFiveSecondsAfterTheLoopsLastCommit(t *testing.T) {
+	for name, end := range subscriptionEnds {
+		t.Run(name, func(t *testing.T) {
+			onBothChannels(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation, open openChannels) {
+				idle, closing := open(ctx, t, c.Node(0)), open(ctx, t, c.Node(0))
+				rig.Is(t, end(ctx, c), nil)
+				idle.next()
+				closing.next()
+				ended := time.Now()
+				close(closing.propose)
+				closing.failures()
+				rig.Equal(t, time.Since(ended).Round(time.Second), 0)
+				idle.failures()
+				rig.Equal(t, time.Since(ended).Round(time.Second), 5*time.Second)
+			})
+		})
+	}
+}
+
+func TestErrorsThatAreReadOnlyAfterShutdownAreAllThere(t *testing.T) {
+	onBothChannels(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation, open openChannels) {
+		const sent = 300 // more than the error channel holds
+		s, failed := open(ctx, t, c.Node(0)), 0
+		for range sent {
+			s.propose <- nil
+		}
+		c.Node(0).Shutdown()
+		time.Sleep(time.Minute)
+		for err := range s.errs {
+			failed += countFailed(err)
+		}
+		rig.Equal(t, failed, sent)
+	})
 }
 
 // sendOrEnd is the guide's remedy for a loop that can pause for any time.

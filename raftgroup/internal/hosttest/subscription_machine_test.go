@@ -451,12 +451,21 @@ func TestShutdownLeavesAStateMachineBehind(t *testing.T) {
 			t.Errorf("errors: %v", errs)
 		}
 		began := time.Now()
+		host := c.Nodes[0].Host
 		c.StopAll()
 		if took := time.Since(began); took > 5*time.Second {
 			t.Errorf("the shutdown took %s", took)
 		}
 		if err := <-got; !errors.Is(err, api.ErrNoResult) || !errors.Is(err, api.ErrClosed) {
 			t.Errorf("who waited: %v", err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if running := host.AwaitMachines(ctx); len(running) != 1 || ctx.Err() == nil {
+			t.Errorf("AwaitMachines has returned %v, and its context has %v", running, ctx.Err())
+		}
+		if err := ls[0].sub.Unsubscribe(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Unsubscribe beside a running call: %v", err)
 		}
 	})
 }

@@ -76,8 +76,8 @@ func checkBaseSize(data []byte, err error) error {
 }
 
 // askProvider calls the provider while nothing has been delivered, and notes
-// whether the consumer holds something. The provider is user code: a shutdown
-// does not wait for it, and then ok is false.
+// whether the consumer holds something. At a shutdown ok is false, and
+// only a state machine's Capture is waited for beyond callGrace.
 func (dl *delivery) askProvider() (data []byte, err error, ok bool) { //nolint:revive // err is the provider's
 	type result struct {
 		data []byte
@@ -95,9 +95,13 @@ func (dl *delivery) askProvider() (data []byte, err error, ok bool) { //nolint:r
 		return r.data, r.err, true
 	case <-dl.stop:
 	}
+	var overdue <-chan time.Time
+	if dl.returned == nil {
+		overdue = time.After(callGrace)
+	}
 	select {
 	case <-got:
-	case <-time.After(errorGrace):
+	case <-overdue:
 		dl.env.Logger.Error("snapshot provider has not returned, it is left behind", "structure", dl.cfg.Structure.String())
 	}
 	return nil, nil, false

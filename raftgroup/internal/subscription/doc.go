@@ -14,6 +14,8 @@
 //     itself (direct.go). It has no goroutine while the replica is quiesced.
 //   - [Reads] (barrier.go, readlevel.go) waits until a state machine may be read. With a read delay the source
 //     shows commits late, and reads are local (localreads.go).
+//   - errorQueue (errqueue.go) feeds the error channel. After the end, the pump refuses late sends (pump_linger.go), and
+//     lastErrors (lasterrors.go) closes the channel.
 //   - sessionSlot (session.go) holds the lease of a state machine's session.
 //
 // The parts share two things. link (link.go) has the host, the replica, the error channel and the stages of the

@@ -29,6 +29,7 @@ type errorQueue struct {
 
 	out  chan error
 	done chan struct{} // closed: run has ended
+	held error         // what run had taken for out when it gave up; read it after done
 
 	served atomic.Bool // run begins with the next signal
 	begin  sync.Once
@@ -156,9 +157,7 @@ func (q *errorQueue) run() {
 			<-q.more
 			continue
 		}
-		if l := q.link; l != nil {
-			e.err = l.env.Named(l.cfg.Structure, e.err)
-		}
+		e.err = q.named(e.err)
 		lenient := q.lenient
 		if e.read != nil { // it holds its place in the window
 			lenient = nil
@@ -173,7 +172,7 @@ func (q *errorQueue) run() {
 			case q.out <- e.err:
 				q.taken.Add(1)
 			case <-q.giveUp:
-				q.dropped.Add(1)
+				q.held = e.err
 				return
 			}
 			q.blockedAt.Store(nil)
@@ -183,6 +182,13 @@ func (q *errorQueue) run() {
 			e.read()
 		}
 	}
+}
+
+func (q *errorQueue) named(err error) error {
+	if l := q.link; l != nil {
+		return l.env.Named(l.cfg.Structure, err)
+	}
+	return err
 }
 
 // await waits for what has come so far to be handed over: a moment if nobody reads,
@@ -219,22 +225,27 @@ func (q *errorQueue) seal() {
 	q.signal()
 }
 
-// finish is drain, and closes the channel.
+// finish is drain, and closes the channel. It returns how many errors it has dropped or had to join.
 func (q *errorQueue) finish(stop <-chan struct{}) uint64 {
-	defer close(q.channel())
-	return q.drain(stop)
+	last := lastErrors{out: q.channel(), queue: q.drain(stop)}
+	defer last.close()
+	return q.dropped.Load() + uint64(len(last.queue))
 }
 
 // drain waits until all is read, or until the host shuts down. The queue sends nothing
-// after that. It returns how many errors nobody got to see.
-func (q *errorQueue) drain(stop <-chan struct{}) uint64 {
+// after that. It returns the errors that are not in the channel.
+func (q *errorQueue) drain(stop <-chan struct{}) (unread []error) {
 	select {
 	case <-q.done:
 	case <-stop:
 		close(q.giveUp)
 		<-q.done
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.dropped.Load() + uint64(len(q.proposals)+len(q.ends)+len(q.warnings))
+	if q.held != nil {
+		unread = append(unread, q.held)
+	}
+	for e, ok, _ := q.next(); ok; e, ok, _ = q.next() {
+		unread = append(unread, q.named(e.err))
+	}
+	return unread
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -137,12 +138,12 @@ func TestFinishGivesUpOnShutdown(t *testing.T) {
 		if lost != 6 {
 			t.Fatalf("%d lost", lost)
 		}
-		n := 0
-		for range q.channel() { // what is in the channel can still be read
-			n++
+		n, kept := 0, 0
+		for err := range q.channel() { // what did not fit is in there too, as one error
+			n, kept = n+1, kept+strings.Count(err.Error(), "unread")
 		}
-		if n != errorBuffer {
-			t.Fatalf("%d in the channel", n)
+		if n != errorBuffer || kept != errorBuffer+6 {
+			t.Fatalf("%d in the channel, which hold %d", n, kept)
 		}
 		q.warn(errors.New("after the end")) // harmless
 		q.proposal(errors.New("after the end"), nil)

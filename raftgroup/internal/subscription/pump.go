@@ -3,7 +3,6 @@ package subscription
 import (
 	"context"
 	"runtime"
-	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
@@ -14,26 +13,24 @@ import (
 // silently once the pump has ended.
 type pump struct {
 	*Proposals
-	changes   chan []byte
-	flushes   chan chan<- struct{} // see flush
-	ended     <-chan struct{}      // closed: the program can know that the subscription has ended
-	unread    func() int           // counts the commits that the program's loop has yet to work off
-	delivered *atomic.Uint64       // grows with each commit that the loop is handed
-	guard     overwriteGuard
+	changes chan []byte
+	flushes chan chan<- struct{} // see flush
+	ended   <-chan struct{}      // closed: the program can know that the subscription has ended
+	backlog func() int           // falls as the program's loop works off its commits
+	guard   overwriteGuard
 
 	stopping chan struct{} // closed by halt
 	stopped  chan struct{} // closed: no change is proposed any more
 	late     lateSends
 
-	// Owned by run, and then by linger.
-	copies      chunk
-	hasReceived bool
-	hasWarned   bool // of an overwritten change
+	// Owned by run.
+	copies    chunk
+	hasWarned bool // of an overwritten change
 }
 
-func newPump(ps *Proposals, ended <-chan struct{}, unread func() int, delivered *atomic.Uint64) *pump {
+func newPump(ps *Proposals, ended <-chan struct{}, backlog func() int) *pump {
 	return &pump{
-		Proposals: ps, ended: ended, unread: unread, delivered: delivered,
+		Proposals: ps, ended: ended, backlog: backlog,
 		changes: make(chan []byte), flushes: make(chan chan<- struct{}),
 		stopping: make(chan struct{}), stopped: make(chan struct{}),
 	}
@@ -76,7 +73,6 @@ func (p *pump) pass(change []byte, open bool) bool {
 		p.seal()
 		return false
 	}
-	p.hasReceived = true
 	proposal, err := p.take(change)
 	if err == nil {
 		err = p.propose(proposal)

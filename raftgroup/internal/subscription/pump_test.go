@@ -22,7 +22,7 @@ func runPump(s *Subscription) (end func() time.Duration) {
 		p.halt()
 		close(s.commitsClosed)
 		errs := make(chan error, errorBuffer)
-		s.CloseErrors(errs)
+		s.CloseErrors(errs, nil)
 		for range errs { //nolint:revive // waits for the close
 		}
 		return time.Since(began)
@@ -184,10 +184,9 @@ func TestUnreadLateErrorsStayInTheChannel(t *testing.T) {
 		s, errs := unattached(api.SubscriptionConfig{}), make(chan error, 1)
 		go s.proposals.pump.run()
 		s.proposals.shut()
-		s.delivery.commits.sent(1)
 		s.proposals.pump.halt()
 		close(s.commitsClosed)
-		s.CloseErrors(errs)
+		s.CloseErrors(errs, nil)
 		for range 3 {
 			s.Propose() <- []byte("a")
 		}
@@ -202,35 +201,23 @@ func TestUnreadLateErrorsStayInTheChannel(t *testing.T) {
 func TestPumpLingersWhileTheLoopMaySend(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		isShut, hasSent bool
-		commitAge       time.Duration // 0: none was delivered
-		unread          int
-		pace            time.Duration // at which the loop receives and sends; 0: it has stopped
-		want            time.Duration
+		isShut, closes bool
+		unread         int
+		pace           time.Duration // at which the loop receives and sends; 0: it has stopped
+		want           time.Duration
 	}{
-		"a deletion":                  {want: sendGrace},
-		"a deletion, a stopped loop":  {unread: 2, want: backlogPatience},
-		"a deletion, a slow loop":     {unread: 3, pace: 3 * time.Second, want: 12*time.Second + handlerGrace},
-		"a shutdown, a reader":        {isShut: true},
-		"a shutdown, a writer":        {isShut: true, hasSent: true, want: askedSendGrace},
-		"a shutdown, a recent commit": {isShut: true, commitAge: time.Second, want: askedSendGrace},
-		"a deletion, a recent commit": {commitAge: time.Second, want: handlerGrace},
-		"a shutdown, an old commit":   {isShut: true, commitAge: time.Minute},
-		"a shutdown, a stopped loop":  {isShut: true, unread: 2, want: askedBacklogPatience},
-		"a shutdown, a long queue":    {isShut: true, unread: 8, pace: time.Second, want: 9*time.Second + askedSendGrace},
+		"a deletion":                 {want: loopPatience},
+		"a deletion, a stopped loop": {unread: 2, want: loopPatience},
+		"a deletion, a slow loop":    {unread: 3, pace: 4 * time.Second, want: 8*time.Second + loopPatience},
+		"a shutdown":                 {isShut: true, want: loopPatience},
+		"a shutdown, a stopped loop": {isShut: true, unread: 2, want: loopPatience},
+		"a shutdown, a long queue":   {isShut: true, unread: 8, pace: time.Second, want: 7*time.Second + loopPatience},
+		"a closed channel":           {isShut: true, closes: true, unread: 2, pace: time.Second, want: 2 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := unattached(api.SubscriptionConfig{})
 				end, loopEnded := runPump(s), make(chan struct{})
-				if c.commitAge > 0 {
-					s.delivery.commits.sent(1)
-					Port{s}.Quiesce()
-					time.Sleep(c.commitAge)
-				}
-				if c.hasSent {
-					s.Propose() <- []byte("a")
-				}
 				for range c.unread {
 					s.delivery.commits.ch <- []byte("a")
 				}
@@ -246,7 +233,11 @@ func TestPumpLingersWhileTheLoopMaySend(t *testing.T) {
 						select {
 						case s.Propose() <- change:
 						case <-giveUp:
+							t.Error("a send of the loop was not taken")
 						}
+					}
+					if c.closes {
+						close(s.Propose())
 					}
 				}()
 				if got := end(); got < c.want-10*maxLingerPoll || got > c.want+10*maxLingerPoll {

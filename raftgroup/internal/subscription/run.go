@@ -22,6 +22,10 @@ type delivery struct {
 	baseDue chan struct{} // cap 1: the provider is to bring the base
 	news    chan struct{} // cap 1: the apply cursor moved, or something changed
 
+	// returned is closed when the last call of the state machine has returned. It is nil with channels, with or
+	// without a handle, because no end waits for a provider that blocks.
+	returned chan struct{}
+
 	deliveredIndex atomic.Uint64 // index of the entry that delivery has come to
 	handedOver     atomic.Uint64 // number of the last commit that the state machine has applied, or that is in the commit channel
 	servedBytes    atomic.Int64  // of the last snapshot that Consume returned
@@ -77,6 +81,9 @@ func (dl *delivery) deliver(d *deliverer) {
 		if dl.machine != nil {
 			dl.machine.writer.Wait()
 		}
+		if dl.returned != nil {
+			close(dl.returned)
+		}
 		if !dl.finished.Swap(true) {
 			dl.supervisor.finish()
 		}
@@ -88,9 +95,6 @@ func (dl *delivery) deliver(d *deliverer) {
 // Quiesce frees the empty inboxes, and lets delivery park when it next has nothing to do.
 func (p Port) Quiesce() {
 	p.s.proposals.freeInbox()
-	if pump := p.s.proposals.pump; pump != nil {
-		pump.noteQuiesced()
-	}
 	if p.s.delivery.busy.Swap(false) {
 		p.s.Notify()
 	}
@@ -117,14 +121,18 @@ func (dl *delivery) unpark() {
 	}
 }
 
-// shut wakes delivery for a shutdown, and bounds how long that waits for a state machine that does not return.
+// callGrace is how long a running call of user code delays the end of a subscription whose host shuts down.
+const callGrace = time.Second
+
+// shut wakes delivery for a shutdown. After callGrace the subscription ends beside a call that still runs, so that its
+// session's locks pass on and the host can close. The host waits for that call last: see Returned.
 func (dl *delivery) shut() {
 	dl.mu.Lock()
 	defer dl.mu.Unlock()
 	if dl.machine != nil && !dl.manual && !dl.ending {
-		dl.abandon = time.AfterFunc(errorGrace, func() {
+		dl.abandon = time.AfterFunc(callGrace, func() {
 			if !dl.finished.Swap(true) {
-				dl.env.Logger.Error("state machine has not returned, it is left behind", "structure", dl.cfg.Structure.String())
+				dl.env.Logger.Warn("a subscription ends while its state machine or provider still runs", "structure", dl.cfg.Structure.String())
 				dl.supervisor.finish()
 			}
 		})

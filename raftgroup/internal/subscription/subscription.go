@@ -65,7 +65,7 @@ func New(env *hostenv.Env, owner Owner, cfg api.SubscriptionConfig) (*Subscripti
 		s.addMachine()
 	} else {
 		s.delivery.commits = commitChannel{link: l, channelBytes: newChannelBytes(make(chan []byte, commitBuffer))}
-		s.proposals.pump = newPump(&s.proposals, s.Done(), func() int { return len(s.Commits()) }, &s.delivery.commits.count)
+		s.proposals.pump = newPump(&s.proposals, s.Done(), func() int { return len(s.Commits()) })
 	}
 	return s, Port{s}
 }
@@ -96,7 +96,9 @@ func (s *Subscription) addMachine() {
 		s.errs.announce = user.ErrorsPending
 	}
 	if m.handle != nil {
-		s.proposals.pump = newPump(&s.proposals, s.Done(), m.handle.Unconfirmed, &s.delivery.handedOver)
+		s.proposals.pump = newPump(&s.proposals, s.Done(), m.handle.Backlog)
+	} else {
+		s.delivery.returned = make(chan struct{})
 	}
 }
 

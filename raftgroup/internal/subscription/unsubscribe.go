@@ -9,7 +9,11 @@ import (
 func (s *Subscription) Unsubscribe(ctx context.Context) error {
 	s.proposals.Flush(ctx)
 	s.proposals.seal()
-	if err := awaitClose(ctx, s.commitsClosed); err != nil {
+	err := awaitClose(ctx, s.commitsClosed)
+	if err == nil {
+		err = awaitClose(ctx, s.Returned())
+	}
+	if err != nil {
 		return fmt.Errorf("structure %s: unsubscribe: %w", s.cfg.Structure, err)
 	}
 	s.awaitClosed(ctx)
@@ -112,11 +116,12 @@ func (s *Subscription) finish() {
 	close(s.ended)
 }
 
-// finishErrors returns how many errors nobody got to see. Plain channels report late sends on the same channel, and a handle on its own.
+// finishErrors returns how many errors were not read in time. Plain channels report late sends on the same channel, and a handle on its own.
 func (s *Subscription) finishErrors() uint64 {
 	if s.machine != nil {
 		return s.errs.finish(s.stop)
 	}
-	defer s.CloseErrors(s.errs.channel())
-	return s.errs.drain(s.stop)
+	unread := s.errs.drain(s.stop)
+	s.CloseErrors(s.errs.channel(), unread)
+	return s.errs.dropped.Load() + uint64(len(unread))
 }
