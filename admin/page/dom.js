@@ -2,9 +2,9 @@
 
 const byId = (id) => document.getElementById(id);
 
-// visible spells out the characters that are invisible or would reorder the text around them.
+// visible spells out the characters that are invisible or would reorder the text around them. It joins lines.
 function visible(text) {
-  return String(text).replace(/[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu,
+  return String(text).replace(/\r?\n/g, " ").replace(/[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu,
     (c) => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"));
 }
 

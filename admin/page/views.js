@@ -16,7 +16,8 @@ function render(status, query) {
 function nodeLabels(nodes) {
   const labels = new Map();
   for (const [name, same] of groupBy(nodes, (node) => node.name || node.address && `${node.address.replace(/:11983$/, "")} in ${node.data_center}`)) {
-    for (const { id } of same) labels.set(id, name && same.length === 1 ? name : `${name}…${id.slice(-6)}`);
+    if (!name) continue;
+    for (const { id } of same) labels.set(id, same.length === 1 ? name : `${name}…${id.slice(-6)}`);
   }
   const former = (id, name = "") => name && !nodes.some((node) => node.name === name) ? name : `${name && `former ${name}`}…${id.slice(-6)}`;
   return (id, formerName) => labels.get(id) ?? former(id, formerName);
@@ -174,7 +175,7 @@ function lossRow(dc, status) {
 }
 
 function eventRow(event, label, status) {
-  const nodes = [event.node && label(event.node, event.node_name), event.by_node && label(event.by_node)].filter(Boolean).join(" → ");
+  const nodes = [event.node && label(event.node, event.node_name), event.by_node && label(event.by_node, event.by_node_name)].filter(Boolean).join(" → ");
   const subject = subjectName(event, status);
   const site = event.kind === "site promoted" && status.nodes.find((node) => node.id === event.node)?.data_center;
   return html("li", { class: tone(event.kind) },

@@ -28,11 +28,14 @@ const (
 	// EventNodeJoined and EventNodeDown come from gossip, never from a Host.
 	EventNodeJoined
 	EventNodeDown
+	// EventVoteMoved: the replica on ByNode has taken the vote of Replica, which stays as a learner. It is told on ByNode,
+	// because the leader's node may be the one that shuts down.
+	EventVoteMoved
 )
 
 // String names the kind.
 func (k EventKind) String() string {
-	names := [...]string{"", "leader changed", "replica lost", "replica replaced", "quorum lost", "quorum regained", "node joined", "node down"}
+	names := [...]string{"", "leader changed", "replica lost", "replica replaced", "quorum lost", "quorum regained", "node joined", "node down", "vote moved"}
 	if k > 0 && int(k) < len(names) {
 		return names[k]
 	}

@@ -33,14 +33,19 @@ func firstOf(items []string, separator string) string {
 // explainWait adds to the cause of an outage that a site waits. Nodes that do not wait know nothing of that, so it
 // also replaces their remedies. down may be nil.
 func explainWait(down *Cause, conditions []Condition) {
-	if down == nil || !slices.ContainsFunc(conditions, func(c Condition) bool { return c.Advises(reason.Resume) }) {
+	waiting := slices.IndexFunc(conditions, func(c Condition) bool { return c.Kind == condition.AwaitingOtherSite || c.Advises(reason.Resume) })
+	if down == nil || waiting < 0 {
 		return
 	}
+	remedy, code := condition.ResumeRemedy, reason.Resume
+	if conditions[waiting].Advises(reason.Promote) {
+		remedy, code = condition.MinorityWaitRemedy, reason.Promote
+	}
 	down.Text += " This data center has restarted, and waits to learn whether the other one has taken over."
-	down.Remedy = sentence(condition.ResumeRemedy)
+	down.Remedy = sentence(remedy)
 	for i, c := range conditions {
 		if c.Kind.FollowsFromWait() {
-			conditions[i].Remedy, conditions[i].RemedyCode = condition.ResumeRemedy, reason.Resume
+			conditions[i].Remedy, conditions[i].RemedyCode = remedy, code
 		}
 	}
 }

@@ -157,6 +157,8 @@ type Structure struct {
 	NoStandby  string   `json:"no_standby,omitempty"`
 	// StandbyMissing says that it should have a copy in both sites, and has members in only one. It then has no lag.
 	StandbyMissing bool `json:"standby_missing,omitempty"`
+
+	pinned []string // the only data centers in which it may have voters
 }
 
 // Member is a replica in a group's configuration. It is a learner unless it is Voter or Outgoing.
@@ -168,4 +170,7 @@ type Member struct {
 	Leader   bool       `json:"-"`
 	Down     bool       `json:"down,omitempty"`
 	Lag      uint64     `json:"lag,omitempty"` // log entries behind the leader's commit index
+	// GiveUp and Lost are those of api.Missing.
+	GiveUp time.Time `json:"-"`
+	Lost   bool      `json:"-"`
 }

@@ -5,9 +5,11 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize/english"
 
 	"github.com/copycat-replication/copycat/internal/observe/condition"
-	"github.com/copycat-replication/copycat/internal/placement"
 )
 
 // diagnosis has the facts from which the advice about the voting nodes that are down follows.
@@ -16,6 +18,10 @@ type diagnosis struct {
 	conditions []Condition
 	structures []Structure // nil for nodes from gossip, which have no count of their replicas either
 	quorumLost bool
+
+	// These are zero for nodes from gossip.
+	at           time.Time
+	replaceAfter time.Duration
 }
 
 // absence says what is known about a node that is down. A Cause describes the nodes in this order.
@@ -73,7 +79,24 @@ func (d diagnosis) cause() *Cause {
 	if d.quorumLost {
 		c.Remedy += " Only if their disks are lost, see copycat recover -h."
 	}
+	if n := d.countElections(); n > 0 {
+		c.Text += " An election is running in " + english.Plural(n, "structure", "") + "."
+	}
 	return c
+}
+
+// countElections counts the structures that have a quorum and no leader. It is 0 once a node reports that elections fail.
+func (d diagnosis) countElections() (n int) {
+	hasFailed := func(c Condition) bool { return c.Kind == condition.NoQuorum || c.Kind == condition.AwaitingOtherSite }
+	if slices.ContainsFunc(d.conditions, hasFailed) {
+		return 0
+	}
+	for _, s := range d.structures {
+		if s.State == NoLeader {
+			n++
+		}
+	}
+	return n
 }
 
 // foreignAddress returns the address of n at which a node of another cluster answers, or "".
@@ -129,33 +152,11 @@ func (d diagnosis) stoppedNodes(nodes []Node) Cause {
 	switch {
 	case d.quorumLost:
 	case d.hasSpareNodes():
-		c.Remedy += " If " + subject + " is permanently gone, run " + d.removeCommands(nodes)
+		c.Remedy += " If " + subject + " is permanently gone, run " + d.removeCommands(nodes) + d.describeHealing(nodes)
 	default:
 		c.Remedy += " If " + subject + " is permanently gone, first add a new node to replace it, and then run copycat remove-node."
 	}
 	return c
-}
-
-// hasSpareNodes reports whether each vote of a node that is down could move to a running node in the same data center.
-func (d diagnosis) hasSpareNodes() bool {
-	lacksNode := func(s Structure) bool {
-		spare := make(map[string]int)
-		for _, n := range d.nodes {
-			switch site, votes := placement.DataCenterKey(n.DataCenter), s.votesOn(n.ID); {
-			case votes && n.IsDown():
-				spare[site]--
-			case !votes && n.mayVote():
-				spare[site]++
-			}
-		}
-		for _, count := range spare {
-			if count < 0 {
-				return true
-			}
-		}
-		return false
-	}
-	return d.structures != nil && !slices.ContainsFunc(d.structures, lacksNode)
 }
 
 // vacatedNodes describes the nodes that are down and have no replicas.
@@ -167,7 +168,7 @@ func (d diagnosis) vacatedNodes(nodes []Node) Cause {
 	}
 	start := "Start or reconnect " + d.inRemedy(nodes)
 	switch {
-	case slices.ContainsFunc(d.down(), func(n Node) bool { return n.Replicas > 0 }): // a replacement may be among nodes
+	case slices.ContainsFunc(d.down(), func(n Node) bool { return n.Replicas > 0 }) && !d.hasSpareNodes(): // a replacement may be among nodes
 		c.Remedy = start + " too, if possible. Removing a node without replicas restores no voter."
 	case d.isOnlyFault():
 		c.Remedy = start + ". If it is permanently gone, only one step is left: " + d.removeCommands(nodes)

@@ -5,7 +5,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 )
 
@@ -36,10 +38,12 @@ func TestAdviceAfterAReplacedDisk(t *testing.T) {
 		"it has another name": {
 			down: "c1", change: func(n map[string]*Node) { n["c2"].Name = "d" }, says: []string{"reconnect c.", removeOld}, omits: []string{addNode},
 		},
-		"it is in another data center": {down: "c1", change: func(n map[string]*Node) { n["c2"].DataCenter = "d" }, says: []string{addNode}},
+		"it is in another data center": {down: "c1", change: func(n map[string]*Node) { n["c2"].DataCenter = "d" }, says: []string{removeOld}, omits: []string{addNode}},
 		"it is drained":                {down: "c1", change: func(n map[string]*Node) { n["c2"].Drained = true }, says: []string{addNode}},
-		"both vote":                    {voters: "a1 c1 c2", down: "c1", says: []string{addNode}, omits: []string{removeOld}},
-		"it has taken over":            {voters: "a1 b1 c2", down: "c1", says: []string{"only one step is left: " + removeOld}},
+		"both vote": {
+			voters: "a1 c1 c2", down: "c1", change: func(n map[string]*Node) { n["b1"].NonVoting = true }, says: []string{addNode}, omits: []string{removeOld},
+		},
+		"it has taken over": {voters: "a1 b1 c2", down: "c1", says: []string{"only one step is left: " + removeOld}},
 		"it has taken over, and a disk is full": {
 			voters: "a1 b1 c2", down: "c1", condition: condition.Condition{Kind: condition.DiskFull}, says: []string{removeOld}, omits: []string{oneStep},
 		},
@@ -99,5 +103,54 @@ func TestStructureWaitsForWhatMattersMost(t *testing.T) {
 		if got := s.mainWait(); got != c.want {
 			t.Errorf("%+v: got %q", c, got)
 		}
+	}
+}
+
+// Node c1 is down, and d1 runs without a replica of the structure.
+func TestAdviceOnSpareNodes(t *testing.T) {
+	const addNode, remove = "add a new node", "remove-node -node c1"
+	now := time.Now()
+	for name, test := range map[string]struct {
+		voters    string
+		isCatalog bool
+		change    func(leader *Replica)
+		says      []string
+	}{
+		"the leader has not noticed": {says: []string{remove, "heals by itself in about 1m0s"}},
+		"the leader counts":          {change: func(r *Replica) { r.Members[2].GiveUp = now.Add(42 * time.Second) }, says: []string{remove, "in about 42s"}},
+		"the leader has given up":    {change: func(r *Replica) { r.Members[2].Lost = true }, says: []string{"already moving"}},
+		"the spare is not pinned":    {change: func(r *Replica) { r.Pinned = []string{"a", "b", "c"} }, says: []string{addNode}},
+		"five voters":                {voters: "a1 b1 c1 d1 e1", says: []string{addNode}},
+		"five voters of the catalog": {voters: "a1 b1 c1 d1 e1", isCatalog: true, says: []string{remove}},
+	} {
+		s := survey(cmp.Or(test.voters, "a1 b1 c1"), "", "d1")
+		s.At, s.Peers[0].Report.ReplaceAfter = now, time.Minute
+		s.Peers[2].Report, s.Peers[2].Err = nil, ErrDown
+		if test.change != nil {
+			test.change(&s.Peers[0].Report.Replicas[0])
+		}
+		for _, p := range s.Peers {
+			if p.Err == nil && !test.isCatalog {
+				own := p.Report.Replicas[0]
+				own.Group.Structure = id.Structure{1}
+				p.Report.Replicas = append(p.Report.Replicas, own)
+			}
+		}
+		remedy := Merge(s).Cause.Remedy
+		if slices.ContainsFunc(test.says, func(part string) bool { return !strings.Contains(remedy, part) }) {
+			t.Errorf("%s: %q must have %q", name, remedy, test.says)
+		}
+	}
+}
+
+func TestElectionIsNoLostQuorum(t *testing.T) {
+	s := survey("a1 b1 c1", "", "")
+	s.Peers[0].Report, s.Peers[0].Err = nil, ErrDown
+	if cause := Merge(s).Cause; !strings.Contains(cause.Text, "An election is running") || strings.Contains(cause.Remedy, "recover") {
+		t.Errorf("the leader is down: %+v", cause)
+	}
+	s.Peers[1].Report.Conditions = []Condition{{Condition: condition.Condition{Kind: condition.NoQuorum}}}
+	if cause := Merge(s).Cause; strings.Contains(cause.Text, "election") {
+		t.Errorf("the elections fail: %+v", cause)
 	}
 }

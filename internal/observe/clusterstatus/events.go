@@ -22,6 +22,7 @@ type Event struct {
 	Node          string    `json:"node,omitempty"`
 	NodeName      string    `json:"node_name,omitempty"`
 	ByNode        string    `json:"by_node,omitempty"`
+	ByNodeName    string    `json:"by_node_name,omitempty"`
 	Structure     string    `json:"structure,omitempty"` // an ID, or "catalog"
 	StructureName string    `json:"structure_name,omitempty"`
 	Count         int       `json:"count"`
@@ -75,23 +76,4 @@ func (h *History) Events() []Event {
 	defer h.mu.Unlock()
 	next := h.added % maxEvents
 	return slices.Concat(h.ring[next:min(h.added, maxEvents)], h.ring[:next])
-}
-
-// mergeEvents returns the latest events, newest first. One that several nodes saw appears once, with the
-// highest of their counts.
-func mergeEvents(reports []*Report) []Event {
-	all := []Event{}
-	for _, r := range reports {
-		others := all
-		for _, e := range r.Events {
-			if i := slices.IndexFunc(others, func(o Event) bool { return e.resembles(&o) }); i >= 0 {
-				all[i].Count, all[i].SeenBy = max(all[i].Count, e.Count), ""
-			} else {
-				all = append(all, e)
-			}
-		}
-		slices.SortStableFunc(all, func(a, b Event) int { return b.At.Compare(a.At) })
-		all = all[:min(len(all), maxEvents)]
-	}
-	return all
 }

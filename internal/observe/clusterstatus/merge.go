@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/text/reason"
+	"github.com/copycat-replication/copycat/internal/text/usertext"
 )
 
 // merger indexes a survey by node.
@@ -32,7 +33,10 @@ func Merge(s Survey) Cluster {
 	c.Keys, c.Health = neededKeys(c.Structures, c.Nodes), c.health()
 	c.Standby = summarizeStandby(s.Standby, c.Structures)
 	c.Upgrade = describeUpgrade(s.Upgrade, &c)
-	down := diagnosis{nodes: c.Nodes, conditions: c.Conditions, structures: c.Structures, quorumLost: c.Totals.Unavailable > 0}.cause()
+	down := diagnosis{
+		nodes: c.Nodes, conditions: c.Conditions, structures: c.Structures, at: s.At, replaceAfter: m.replaceAfter(),
+		quorumLost: slices.ContainsFunc(c.Structures, func(s Structure) bool { return s.State == NoQuorum }),
+	}.cause()
 	c.Cause = cmp.Or(c.blameCredentials(), otherCluster(c.Conditions), down)
 	advisedPromotion := slices.ContainsFunc(c.Conditions, func(o Condition) bool { return o.Advises(reason.Promote) })
 	if down != nil && (advisedPromotion || c.Standby.isPrimaryDown(c.Nodes)) {
@@ -54,7 +58,7 @@ func newMerger(s Survey) *merger {
 			n.State, m.reports = Up, append(m.reports, p.Report)
 			n.Version = p.Report.Version
 		} else {
-			n.State, n.Reason, n.Millis = Unreachable, p.Err.Error(), 0
+			n.State, n.Reason, n.Millis = Unreachable, usertext.OneLine(p.Err.Error()), 0
 			if errors.Is(p.Err, ErrDown) {
 				n.ReasonCode = reason.NodeDown
 			}
@@ -62,6 +66,14 @@ func newMerger(s Survey) *merger {
 		m.nodes[n.ID] = &n
 	}
 	return m
+}
+
+// replaceAfter returns the longest of the nodes' settings, or 0 if none has reported it.
+func (m *merger) replaceAfter() (longest time.Duration) {
+	for _, r := range m.reports {
+		longest = max(longest, r.ReplaceAfter)
+	}
+	return longest
 }
 
 // node returns a member's node, and adds it if gossip does not know it.

@@ -163,9 +163,9 @@ func TestTenThousandStructures(t *testing.T) {
 func TestEventsAreBoundedAndShownOnce(t *testing.T) {
 	var h History
 	at := time.Unix(1000, 0)
-	for range 2*maxEvents + 7 {
+	for i := range 2*maxEvents + 7 {
 		at = at.Add(time.Second)
-		h.Add(Event{At: at, Kind: "node down", Node: "a"})
+		h.Add(Event{At: at, Kind: "node down", Node: fmt.Sprint("a", i)})
 	}
 	for i := range 10_000 {
 		h.Add(Event{At: at.Add(time.Second), Kind: "leader changed", Node: "b", Structure: fmt.Sprint(i)})

@@ -2,6 +2,7 @@ package clusterstatus
 
 import (
 	"crypto/rand"
+	"slices"
 	"testing"
 	"time"
 
@@ -76,5 +77,39 @@ func TestEventOfOneWitnessNamesIt(t *testing.T) {
 	}
 	if len(seenBy) != 2 || seenBy[c.String()] != "" || seenBy[a.String()] != c.String() {
 		t.Errorf("got %v", seenBy)
+	}
+}
+
+func TestEachOutageIsListedOnce(t *testing.T) {
+	seen := func(by string, kindsAt map[int64]string) *Report {
+		r := new(Report)
+		for second, kind := range kindsAt {
+			r.Events = append(r.Events, Event{At: time.Unix(second, 0), Kind: kind, Node: "c", SeenBy: by})
+		}
+		return r
+	}
+	const down = "node down"
+	got := mergeEvents([]*Report{
+		seen("a", map[int64]string{0: down, 60: nodeIsBack, 62: down}),
+		seen("b", map[int64]string{24: down, 61: nodeIsBack}),
+	})
+	want := []Event{
+		{At: time.Unix(62, 0), Kind: down, Node: "c", SeenBy: "a"},
+		{At: time.Unix(60, 0), Kind: nodeIsBack, Node: "c"},
+		{At: time.Unix(0, 0), Kind: down, Node: "c"},
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestEventsShareTheNamesOfNodes(t *testing.T) {
+	for _, e := range mergeEvents([]*Report{
+		{Events: []Event{{Kind: "replica lost", Node: "1"}, {Kind: "replica replaced", ByNode: "1"}}},
+		{Events: []Event{{Kind: "node down", Node: "1", NodeName: "c"}}},
+	}) {
+		if e.NodeName+e.ByNodeName != "c" {
+			t.Errorf("%+v", e)
+		}
 	}
 }

@@ -36,6 +36,7 @@ type Report struct {
 	Labels       []Label
 	Version      string // see Node.Version
 	Vitals       Vitals
+	ReplaceAfter time.Duration
 }
 
 // Replica is one replica's view of its group.
@@ -58,6 +59,7 @@ type Replica struct {
 	Level                  uint32 // the feature level, if HasLevel
 	HasLevel               bool
 	VoterDataCenters       []string
+	Pinned                 []string
 }
 
 // Members lists the members of a group in the order of their IDs. Every form of a structure's status begins with it.
@@ -70,7 +72,8 @@ func Members(g *api.GroupStatus) (all []Member) {
 		m := Member{Replica: replica, Node: nodes[replica].String(), Leader: replica == g.Leader}
 		_, m.Voter = g.Voters[replica]
 		_, m.Outgoing = g.Outgoing[replica]
-		_, m.Down = g.Missing[replica]
+		missing, isMissing := g.Missing[replica]
+		m.Down, m.GiveUp, m.Lost = isMissing, missing.GiveUp, missing.Lost
 		if match, known := g.Match[replica]; known {
 			m.Lag = g.Commit - min(match, g.Commit)
 		}

@@ -81,6 +81,7 @@ func (m *merger) describe(view *Replica, reported []*Replica) Structure {
 	s := Structure{
 		ID: view.Group.Structure.String(), Catalog: view.Group.Structure == m.Catalog,
 		Members: append([]Member{}, view.Members...), Commits: view.Commits, Quiesced: view.Quiesced, Waits: view.Waits,
+		pinned: view.Pinned,
 	}
 	s.Bytes, s.NoStandby, s.VoterDataCenters = view.Bytes, view.NoStandby, view.VoterDataCenters
 	s.StandbyMissing = view.Paired && !m.spansSites(view.Members)
@@ -137,8 +138,8 @@ func (s Structure) mainWait() string {
 	case !reason.LacksNodes(s.Waits):
 	case down >= 0:
 		return "the voter on node " + s.Members[down].Node + " is down"
-	case s.Catalog && countVoters(s.Members) >= 3:
-		return "" // the catalog asks for five voters, but three are enough
+	case s.Catalog && countVoters(s.Members) >= enoughVoters:
+		return ""
 	}
 	return s.Waits
 }

@@ -13,13 +13,25 @@ func (n Node) HasSuccessor(nodes []Node) bool { return n.Name != "" && n.isDispl
 // isDisplaced is HasSuccessor, also for nodes without names. It is peers.View.IsDisplaced for the nodes of a status.
 func (n Node) isDisplaced(nodes []Node) bool {
 	return n.IsDown() && n.Address != "" && slices.ContainsFunc(nodes, func(next Node) bool {
-		sameMachine := next.Name == n.Name && next.Address == n.Address && placement.SameDataCenter(next.DataCenter, n.DataCenter)
-		return sameMachine && next.mayVote()
+		return n.sharesMachine(next) && next.mayVote()
 	})
 }
 
+func (n Node) sharesMachine(o Node) bool {
+	return o.Name == n.Name && o.Address == n.Address && placement.SameDataCenter(o.DataCenter, n.DataCenter)
+}
+
 // isReplaced reports whether a successor has taken over all replicas of the node, so that an operator has nothing to do.
-func (n Node) isReplaced(nodes []Node) bool { return n.Replicas == 0 && n.HasSuccessor(nodes) }
+// That stays so while the successor is down. Of a machine's data directories without replicas, the newest one counts.
+func (n Node) isReplaced(nodes []Node) bool {
+	if n.Replicas > 0 || n.Name == "" || n.Address == "" || !n.IsDown() {
+		return false
+	}
+	return n.HasSuccessor(nodes) || slices.ContainsFunc(nodes, func(next Node) bool {
+		isNewer := next.ID > n.ID // an ID begins with the time of its creation
+		return n.sharesMachine(next) && next.IsDown() && !next.NonVoting && (next.Replicas > 0 || isNewer)
+	})
+}
 
 // changedDirectories describes the nodes that have a successor and still have replicas.
 func (d diagnosis) changedDirectories(former []Node) Cause {

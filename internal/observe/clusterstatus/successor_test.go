@@ -107,3 +107,16 @@ func TestNodeWithoutReplicasNeedsOnlyItsRemoval(t *testing.T) {
 		}
 	}
 }
+
+func TestDiscardedDiskIsNotDownWithItsSuccessor(t *testing.T) {
+	for _, discarded := range []string{"c0", "c2"} { // an earlier disk, and a stand-in for a late volume
+		s := survey("a1 b1 c1", "", "")
+		s.Peers[2] = Peer{Node: Node{ID: "c1", Name: "c", Address: "c:1"}, Err: ErrDown}
+		s.Peers = append(s.Peers, Peer{Node: Node{ID: discarded, Name: "c", Address: "c:1"}, Err: ErrDown})
+		c := Merge(s)
+		down := slices.DeleteFunc(c.Nodes, func(n Node) bool { return n.State != Unreachable })
+		if len(down) != 1 || down[0].ID != "c1" || strings.Contains(c.Cause.Text+c.Cause.Remedy, discarded) {
+			t.Errorf("beside %s: %+v are down, and the cause is %+v", discarded, down, c.Cause)
+		}
+	}
+}

@@ -122,6 +122,10 @@ const PromoteRemedy = `start or reconnect the other site; if it is lost, take ov
 const ResumeRemedy = "start or reconnect the other data center; if it is down and was not promoted, run copycat resume; " +
 	"if it is gone permanently, run copycat remove-node for each of its nodes"
 
+// MinorityWaitRemedy replaces ResumeRemedy in a site without a majority, which would have no quorum after the wait either.
+const MinorityWaitRemedy = "start or reconnect the other data center, which has the majority of the voters; " +
+	"if it is lost, take over here with copycat promote, or else see copycat recover -h"
+
 // ArchiveQuorumRemedy is the remedy for an archiver that fails because a structure has no quorum.
 const ArchiveQuorumRemedy = "start the nodes that are down, or see the other conditions; the archiver resumes by itself"
 

@@ -6,10 +6,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/majority"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
+	"github.com/copycat-replication/copycat/internal/placement"
+	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
 // forkConditions reports that both sites were promoted, for as long as this node keeps a replica that the losing one rebuilt.
@@ -51,13 +55,35 @@ func (f *Facts) blameWait(found []Condition) []Condition {
 	if !f.AwaitsOtherSite {
 		return found
 	}
+	remedy := condition.ResumeRemedy
+	if f.lacksCatalogMajority() {
+		remedy = condition.MinorityWaitRemedy
+	}
 	for i, c := range found {
 		if c.Kind.FollowsFromWait() {
-			found[i].Remedy = condition.ResumeRemedy
+			found[i].Remedy = remedy
 		}
 	}
 	return append(found, Condition{
-		Kind: condition.AwaitingOtherSite, Severity: condition.Critical, Remedy: condition.ResumeRemedy,
+		Kind: condition.AwaitingOtherSite, Severity: condition.Critical, Remedy: remedy,
 		Cause: fmt.Errorf("%w: this node has restarted, and does not vote until it learns whether the other data center has taken over", fault.ErrNoQuorum),
 	})
+}
+
+// lacksCatalogMajority reports whether this node's data center could not elect the catalog's leader by itself.
+func (f *Facts) lacksCatalogMajority() bool {
+	i := slices.IndexFunc(f.Groups, func(g *api.GroupStatus) bool { return g.Group.Structure == catalog.ID })
+	if i < 0 {
+		return f.isPrimaryDown()
+	}
+	voters, elsewhere := f.Groups[i].Voters, 0
+	for _, node := range voters {
+		isFar := func(o gossip.Node) bool {
+			return o.ID == node && !placement.SameDataCenter(o.DataCenter, f.Config.DataCenter)
+		}
+		if slices.ContainsFunc(f.Expected, isFar) {
+			elsewhere++
+		}
+	}
+	return elsewhere > 0 && !majority.Is(len(voters)-elsewhere, len(voters))
 }

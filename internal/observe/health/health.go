@@ -19,6 +19,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/internal/placement"
 	"github.com/copycat-replication/copycat/internal/text/reason"
+	"github.com/copycat-replication/copycat/internal/text/usertext"
 	"github.com/copycat-replication/copycat/internal/transport"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -151,8 +152,8 @@ func (f *Facts) Conditions() []Condition {
 // Wire converts conditions for the command and for other nodes.
 func Wire(conditions []Condition) (out []condition.Condition) {
 	for _, c := range conditions {
-		one := condition.Condition{Kind: c.Kind, Severity: c.Severity, Peer: c.Peer, Cause: c.Cause.Error(), Remedy: c.Remedy, Since: c.Since}
-		one.RemedyCode = remedyCodes[c.Remedy]
+		one := condition.Condition{Kind: c.Kind, Severity: c.Severity, Peer: c.Peer, Since: c.Since}
+		one.Cause, one.Remedy, one.RemedyCode = usertext.OneLine(c.Cause.Error()), usertext.OneLine(c.Remedy), remedyCodes[c.Remedy]
 		if !c.Structure.IsZero() {
 			one.Structure, one.StructureName = c.Structure.String(), c.StructureName
 		}
@@ -163,6 +164,7 @@ func Wire(conditions []Condition) (out []condition.Condition) {
 
 var remedyCodes = map[string]reason.Code{
 	condition.PromoteRemedy:       reason.Promote,
+	condition.MinorityWaitRemedy:  reason.Promote,
 	condition.ResumeRemedy:        reason.Resume,
 	condition.ArchiveQuorumRemedy: reason.ArchiveQuorum,
 	condition.OtherClusterRemedy:  reason.OtherCluster,

@@ -145,7 +145,7 @@ func downVoters(groups iter.Seq[*api.GroupStatus], alive map[id.Node]bool) (foun
 			Kind: condition.VoterDown, Severity: criticalIf(i.atRisk > 0), Peer: node.String(),
 			Cause: fmt.Errorf("%w: node %s %s; it votes in %s here, of which %d cannot lose another voter",
 				fault.ErrUnderReplicated, node, state, english.Plural(i.groups, "group", ""), i.atRisk),
-			Remedy: "start or reconnect that node, or read its status if it runs; if it is permanently gone, first add a node to take its place, and then see copycat remove-node -h",
+			Remedy: "start or reconnect that node, or read its status if it runs; if it is permanently gone, see copycat remove-node -h, but first add a node unless a spare one runs",
 		})
 	}
 	return found

@@ -1,10 +1,12 @@
 package health
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/copycat-replication/copycat/gossip"
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/catalog"
 	"github.com/copycat-replication/copycat/internal/node/cluster/sites"
 	"github.com/copycat-replication/copycat/internal/observe/condition"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -48,5 +50,25 @@ func TestWaitingNodeIsAdvisedOnlyToResume(t *testing.T) {
 		if isReported != waits || (found[0].Remedy == condition.ResumeRemedy) != waits || found[1].Remedy != "" {
 			t.Errorf("waits: %t; the conditions are %+v", waits, found)
 		}
+	}
+}
+
+// The end of the wait would give such a site no quorum.
+func TestWaitingMinorityIsAdvisedToPromote(t *testing.T) {
+	nodes := []gossip.Node{{ID: id.Node{1}}, {ID: id.Node{2}}, {ID: id.Node{3}}}
+	nodes[0].DataCenter, nodes[1].DataCenter, nodes[2].DataCenter = "a", "a", "b"
+	voters := map[id.Replica]id.Node{1: {1}, 2: {2}, 3: {3}}
+	for site, want := range map[string]string{"a": condition.ResumeRemedy, "b": condition.MinorityWaitRemedy} {
+		f := Facts{AwaitsOtherSite: true, Expected: nodes, Groups: []*api.GroupStatus{{Group: id.Group{Structure: catalog.ID}, Voters: voters}}}
+		f.Config.DataCenter = site
+		if got := f.blameWait(nil)[0].Remedy; got != want {
+			t.Errorf("site %s: %s", site, got)
+		}
+	}
+}
+
+func TestReportedCauseIsOneLine(t *testing.T) {
+	if got := Wire([]Condition{{Cause: errors.Join(errors.New("one"), errors.New("two"))}})[0].Cause; got != "one; two" {
+		t.Errorf("got %q", got)
 	}
 }

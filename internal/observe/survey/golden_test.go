@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/copycat-replication/copycat/internal/observe/clusterstatus"
 	"github.com/copycat-replication/copycat/internal/testing/golden"
@@ -24,6 +25,8 @@ func TestReportGolden(t *testing.T) {
 	released := new(golden.Filled[clusterstatus.Report]())
 	released.Conditions[0].RemedyCode = "" // the stored report is from a release without codes
 	released.Replicas[0].VoterDataCenters, released.Events[0].SeenBy = nil, ""
+	released.Replicas[0].Pinned, released.Events[0].ByNodeName, released.ReplaceAfter = nil, "", 0
+	released.Replicas[0].Members[0].GiveUp, released.Replicas[0].Members[0].Lost = time.Time{}, false
 	for want, data := range map[*clusterstatus.Report][]byte{want: fresh, released: golden.Read(t, "report.bin", fresh)} {
 		if got, err := clusterstatus.DecodeReport(data); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%+v, %v; want %+v", got, err, want)

@@ -31,7 +31,7 @@ func (v *Surveyor) report(ctx context.Context) *clusterstatus.Report {
 	}
 	r := &clusterstatus.Report{Conditions: clusterstatus.Condense(v.Dir.Identity().NodeID, health.Wire(conditions)), Events: v.Events.Events()}
 	r.Version = release.Number
-	r.Vitals = v.Vitals()
+	r.Vitals, r.ReplaceAfter = v.Vitals(), v.Peers.ReplaceAfter
 	r.Cataloged, r.CatalogIndex = v.Catalog.LocalIDs()
 	for s, l := range v.Names.Known() {
 		if l.Name != "" {
@@ -63,7 +63,7 @@ func reportedReplica(g *api.GroupStatus) clusterstatus.Replica {
 		Group: g.Group, ID: g.Replica, Term: g.Term, Applied: g.Applied, Commits: g.Commits, Bytes: g.Bytes, Waits: g.Waits,
 		Leads: g.IsLeader, Prepared: g.Role == api.RolePrepared, Quiesced: g.Quiet, Deleted: g.Deleted,
 		Stalled: g.Failed || g.DiskFull || g.Role == api.RoleAwaitingSnapshot, Members: clusterstatus.Members(g),
-		Level: g.FeatureLevel, HasLevel: len(g.Voters) > 0, VoterDataCenters: g.Options.VoterDataCenters,
+		Level: g.FeatureLevel, HasLevel: len(g.Voters) > 0, VoterDataCenters: g.Options.VoterDataCenters, Pinned: g.Options.PinnedDataCenters,
 	}
 	if g.Keys != nil {
 		for _, key := range append(slices.Clone(g.Keys.Old), g.Keys.Active) {

@@ -20,6 +20,11 @@ func Shorten(text string, n int) string {
 	return strings.ToValidUTF8(text[:n], "") + "..."
 }
 
+// OneLine joins the lines of a message, such as that of errors.Join, with semicolons.
+func OneLine(text string) string {
+	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' }), "; ")
+}
+
 // Quote quotes the beginning of a value for an error.
 func Quote(text string) string { return strconv.Quote(Shorten(text, maxQuoted)) }
 

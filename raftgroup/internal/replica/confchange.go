@@ -43,9 +43,9 @@ func (g *Replica) onConfChange(o *grouplog.Outcome) {
 	if g.isLeader() {
 		g.leader.changeIndex = g.lastIndex
 		g.leader.rebalancer.OnMembers(g.now, g.state)
-		if replaced {
-			g.emit(api.Event{Kind: api.EventReplicaReplaced, Replica: ended.old, Node: ended.oldNode, ByNode: ended.byNode})
-		}
+	}
+	if replaced {
+		ended.report(g, o.Index)
 	}
 	if g.isLeader() && o.Conf.AsV2().LeaveJoint() {
 		g.reads.confirmAgainIfAlone(g)
@@ -74,6 +74,18 @@ func (g *Replica) onConfChange(o *grouplog.Outcome) {
 type replacement struct {
 	old, by         id.Replica
 	oldNode, byNode id.Node
+	isDemotion      bool // the old voter stays as a learner
+}
+
+// report emits the event for a replacement that has ended at an index, on one of the group's nodes.
+func (r *replacement) report(g *Replica, index uint64) {
+	kind, isReporter := api.EventReplicaReplaced, g.isLeader()
+	if r.isDemotion {
+		kind, isReporter = api.EventVoteMoved, r.by == g.self && index > g.rn.startCommit
+	}
+	if isReporter {
+		g.emit(api.Event{Kind: kind, Replica: r.old, Node: r.oldNode, ByNode: r.byNode})
+	}
 }
 
 func (r *replacement) isIdle() bool { return *r == replacement{} }
@@ -90,7 +102,11 @@ func (r *replacement) follow(st *grouplog.State, cc *raftpb.ConfChangeV2) (ended
 		case raftpb.ConfChangeAddNode:
 			r.by, r.byNode = member, st.Members[member]
 		case raftpb.ConfChangeRemoveNode:
-			r.old, r.oldNode = member, st.Members[member]
+			r.old, r.oldNode, r.isDemotion = member, st.Members[member], false
+		case raftpb.ConfChangeAddLearnerNode:
+			if r.old == 0 && slices.Contains(st.Conf.GetVotersOutgoing(), uint64(member)) {
+				r.old, r.oldNode, r.isDemotion = member, st.Members[member], true
+			}
 		}
 	}
 	return replacement{}, false

@@ -17,7 +17,8 @@ func (r *Registry) NameNodes(nodes []gossip.Node) {
 	r.nodes.Store(&named)
 }
 
-func (r *Registry) nodeName(ulid string) string {
+// NodeName returns the name that NameNodes was last given for a node, or "". It does not block.
+func (r *Registry) NodeName(ulid string) string {
 	if named := r.nodes.Load(); named != nil {
 		return (*named)[ulid]
 	}
@@ -29,14 +30,14 @@ func (r *Registry) withNodeNames(text string) string {
 	if len(text) < idLength {
 		return text
 	}
-	return addNames(text, r.nodeName)
+	return addNames(text, r.NodeName)
 }
 
 // addNamed adds an attribute to a record, with the names of the nodes that it mentions.
 func (r *Registry) addNamed(record *slog.Record, a slog.Attr) {
 	switch value := a.Value.Any().(type) {
 	case string:
-		if name := r.nodeName(value); name != "" {
+		if name := r.NodeName(value); name != "" {
 			record.AddAttrs(a, slog.String(a.Key+"_name", name))
 			return
 		}
