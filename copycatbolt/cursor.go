@@ -42,10 +42,10 @@ func (c *Cursor) Seek(seek []byte) (key, value []byte) {
 }
 
 // Next moves to the next key.
-func (c *Cursor) Next() (key, value []byte) { return c.lend(c.step(forward)) }
+func (c *Cursor) Next() (key, value []byte) { return c.move(forward) }
 
 // Prev moves to the previous key.
-func (c *Cursor) Prev() (key, value []byte) { return c.lend(c.step(backward)) }
+func (c *Cursor) Prev() (key, value []byte) { return c.move(backward) }
 
 // Delete removes the key at the cursor, which stays there. It fails with ErrIncompatibleValue for a nested bucket.
 func (c *Cursor) Delete() error {
@@ -65,6 +65,22 @@ func (c *Cursor) seek(from start) entry {
 		c.key = smallestKey
 	}
 	return c.arrive(c.walker.seek(from))
+}
+
+// move is step for the caller. A read-only scan has nothing to merge or copy, which would cost several times as much as bbolt's step.
+func (c *Cursor) move(d direction) (key, value []byte) {
+	w, tx := &c.walker, c.bucket.tx
+	continuesScan := w.direction == d && w.ahead.exists()
+	if isPlain := !tx.writable && tx.overlay != nil && continuesScan && w.node.path != topLevel; !isPlain {
+		return c.lend(c.step(d))
+	}
+	tx.overlay.inFile++
+	w.move()
+	tx.overlay.inFile--
+	if w.ahead.exists() {
+		c.key = w.ahead.key
+	}
+	return w.ahead.key, w.ahead.value
 }
 
 func (c *Cursor) step(d direction) entry {

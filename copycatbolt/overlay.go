@@ -43,6 +43,9 @@ type node struct {
 
 	stored *bolt.Bucket // nil if the overlay has created the bucket
 	finder *bolt.Cursor // of lookup
+	// A write usually follows a read of its key. So lookup keeps the last key that it has sought in the file, and the result.
+	sought []byte
+	found  entry
 
 	written  *btree.BTreeG[entry] // nil until the first write
 	hidden   map[string]entry     // the stored entries that were deleted or replaced
@@ -69,25 +72,36 @@ func (n *node) hides(key []byte) bool {
 	return isHidden || isMetaBucket(n.path, key)
 }
 
+// lookup may return the given key as that of a bucket.
 func (n *node) lookup(key []byte) entry {
 	if n.written != nil {
 		if e, found := n.written.Get(entry{key: key}); found {
 			return e
 		}
 	}
-	if n.stored == nil || n.hides(key) {
+	if n.stored == nil || len(key) == 0 || n.hides(key) {
 		return entry{}
 	}
+	if n.children[string(key)] != nil {
+		return entry{key: key}
+	}
+	if !bytes.Equal(key, n.sought) {
+		n.seekStored(key)
+	}
+	return n.found
+}
+
+func (n *node) seekStored(key []byte) {
 	if n.finder == nil {
 		n.finder = n.stored.Cursor()
 	}
-	var e entry
 	n.overlay.inFile++
+	n.sought, n.found = n.sought[:0], entry{}
 	if found, value := n.finder.Seek(key); bytes.Equal(found, key) {
-		e = entry{found, value}
+		n.found = entry{found, value}
 	}
+	n.sought = append(n.sought, key...)
 	n.overlay.inFile--
-	return e
 }
 
 // child returns a nested bucket, or nil. Its writes must have one place, so it is the same node each time.

@@ -44,6 +44,7 @@ var workloads = []workload{
 	{name: "erased-store", begin: erasedStoreWorkload},
 	{name: "archive", begin: archiveWorkload},
 	{name: "deploys", begin: deploysWorkload},
+	{name: "bolt", begin: boltWorkload},
 }
 
 // features change how all workloads run. The operator's features are in operations.
