@@ -63,6 +63,10 @@
 // refused, so that it counts as down (blackhole.go). Transport.Degraded lists such links, and those
 // that are slow or lossy (loss.go).
 //
+// An overloaded node looks like a broken link, and the handshakes of searches and probes add to its load. So a peer
+// that answers late gets fewer and smaller searches (tasks.go), and a node bounds those that it runs at a time
+// (taskqueue.go). A peer that answers in time again gets full searches at once.
+//
 // TCP retransmits ever more rarely during an outage. So while a peer is silent, four fresh connects per
 // ping interval look for the end of it, and then the silent connections are replaced (revive.go).
 //

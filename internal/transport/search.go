@@ -80,12 +80,20 @@ func (s *search) run() id.Node {
 	extra, release := t.reserveTunnels(relays[0], wanted-1)
 	defer release()
 	s.results = make(chan id.Node, len(relays)+extra)
-	for _, via := range relays {
-		s.dialThrough(ctx, via)
+	s.dialThrough(ctx, relays[0])
+	wide, narrow := context.WithCancel(ctx)
+	defer narrow()
+	for _, via := range relays[1:] {
+		s.dialThrough(wide, via)
 	}
 	for range extra {
-		s.dialThrough(ctx, relays[0])
+		s.dialThrough(wide, relays[0])
 	}
+	s.dials.Go(func() { // an overload shows only once the handshakes are late, and most of their work is still to come
+		if pace.Sleep(wide, 2*p.patience()) == nil && p.isBusy() {
+			narrow()
+		}
+	})
 	return s.awaitWinner()
 }
 

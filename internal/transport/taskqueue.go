@@ -22,7 +22,7 @@ type taskQueue struct {
 	waiting    []*turn    // in the order in which they start
 	running    []*turn
 	answeredAt time.Time // when any peer last answered in time
-	lull       lull      // the last one that has ended
+	lull       lull      // the last one
 }
 
 // lull is a time in which a task ran, and no node answered in time for as long as a handshake may take.
@@ -70,14 +70,15 @@ func (q *taskQueue) onAnswerInTime() {
 	q.grantLocked()
 }
 
-// lastLull returns the zero value if there was none.
+// lastLull returns the zero value if there was none. One that goes on counts as having ended now.
 func (q *taskQueue) lastLull() lull {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.recordLullLocked()
 	return q.lull
 }
 
-// recordLullLocked precedes each event that may end a lull.
+// recordLullLocked brings q.lull up to date. It precedes each event that may end a lull.
 func (q *taskQueue) recordLullLocked() {
 	now := time.Now()
 	for _, r := range q.running {

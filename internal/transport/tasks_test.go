@@ -63,6 +63,22 @@ func TestSearchForABusyPeerOpensOneTunnel(t *testing.T) {
 	})
 }
 
+func TestSearchThatNobodyAnswersInTimeKeepsOneRelay(t *testing.T) {
+	inMesh(t, 4, nil, func(m *mesh) {
+		m.connectAll(1, 2)
+		time.Sleep(3 * time.Second)
+		m.mem.SetPower("host2", false)
+		for _, relay := range []string{"host3", "host4"} {
+			m.mem.SetLatency("host1", relay, 300*time.Millisecond)
+		}
+		m.connectAll(1, 2)
+		time.Sleep(5 * time.Second)
+		if first, second := m.tunnels(3), m.tunnels(4); first != 1 || second != 0 {
+			m.Errorf("the first relay has %d tunnels, and the second %d", first, second)
+		}
+	})
+}
+
 func TestHandshakesOfATaskStartNoCheck(t *testing.T) {
 	inMesh(t, 3, nil, func(m *mesh) {
 		m.mem.SetLatency("host1", "host2", time.Second)
