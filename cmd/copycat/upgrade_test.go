@@ -15,7 +15,7 @@ func TestUpgradeOfANewCluster(t *testing.T) {
 	expectCommand(t, "", 0, "because the cluster was founded at that level", "upgrade", dir)
 	expectCommand(t, "", 2, "only one of", "upgrade", "-hold", "-finalize", dir)
 	expectCommand(t, "", 0, "The hold will keep the next one open", "upgrade", "-hold", dir)
-	expectCommand(t, "", 0, `{"open":false,"final_level":6,"rollback_level":6,"held":false,`, "upgrade", "-finalize", "-json", dir)
+	expectCommand(t, "", 0, `{"open":false,"final_level":7,"rollback_level":7,"held":false,`, "upgrade", "-finalize", "-json", dir)
 }
 
 // restoreOldBackup restores a backup of feature level 5.
@@ -40,7 +40,7 @@ func TestUpgradeOfARestoredCluster(t *testing.T) {
 	dir := restoreOldBackup(t)
 	startOn(t, dir)
 	expectCommand(t, "", 0, "because the cluster was restored from a backup", "upgrade", dir)
-	expectCommand(t, "", 0, `{"open":false,"final_level":6,`, "upgrade", "-json", dir)
+	expectCommand(t, "", 0, `{"open":false,"final_level":7,`, "upgrade", "-json", dir)
 }
 
 func TestUpgradeOfAnOlderCluster(t *testing.T) {

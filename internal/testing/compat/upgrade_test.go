@@ -32,7 +32,10 @@ const (
 	// build is the level that this build advertises, and current the one to which its upgrade becomes final.
 	build   = raftgroup.FeatureLevel
 	current = upgrade.LastGated
-	earlier = current - 1
+	// earlier is the last level before the automatic raises that these tests set off. Package eventlog tests that to level 7.
+	earlier = consumerLevel - 1
+	// consumerLevel is what an event log's consumers and a shard's idempotency keys need.
+	consumerLevel = 6
 	// keepAliveLevel is what KeepAlive needs. Release 0.13 is final at that level.
 	keepAliveLevel = 3
 	// settle is enough for a change to reach all nodes, and for their answer to do so.
@@ -132,14 +135,14 @@ func keepAlive(t *testing.T, cc copycat.CopyCat) uint32 {
 	return s.FeatureLevel
 }
 
-// raisesLog stores the offset of a consumer, and reports whether that has raised its event log to the current level.
+// raisesLog stores the offset of a consumer, and reports whether that has raised its event log.
 func raisesLog(t *testing.T, cc copycat.CopyCat) bool {
 	l := rig.Must(eventlog.Open[int](t.Context(), cc, "l"))(t)
 	rig.Is(t, l.SetOffset(t.Context(), "c", eventlog.Oldest), nil)
 	time.Sleep(time.Second) // the status follows
 	s, _ := cc.DataStructureStatus(copycat.NamedID("l"))
 	rig.Is(t, l.Close(t.Context()), nil)
-	return s.FeatureLevel == current
+	return s.FeatureLevel == consumerLevel
 }
 
 func TestNewClusterIsFinal(t *testing.T) {
@@ -174,7 +177,7 @@ func TestUnchangedProgramStaysAtTheEarlierLevel(t *testing.T) {
 			time.Sleep(settle)
 			raised := make(map[string]bool)
 			for _, s := range c.survey(0).Structures {
-				if *s.Level >= current {
+				if *s.Level > earlier {
 					raised[s.Kind] = true
 				}
 			}

@@ -29,12 +29,14 @@ const (
 	Level5 Level = 5
 	// Level6 adds version 6 of the ready-made structures' commands and snapshots.
 	Level6 Level = 6
+	// Level7 adds version 7 of the ready-made structures' commands and snapshots.
+	Level7 Level = 7
 
 	// MinPeerLevel is the level that every running peer supports, because the transport refuses older builds.
 	// Gossip and the roster may still list a lower one, for a node that is down or refused.
 	MinPeerLevel = Level5
 	// MaxLevel is the level that this build supports.
-	MaxLevel = Level6
+	MaxLevel = Level7
 )
 
 // Level is the level that a group must have before an entry of this kind is appended.

@@ -19,7 +19,7 @@ const (
 	Ungated = 2
 	// LastGated is the highest level that has an automatic raise. Only a program's own use raises a structure above it,
 	// so an upgrade from a release of this level has nothing to finalize. Raise it with the next automatic feature.
-	LastGated = 6
+	LastGated = 7
 	// lastUnrecorded is the level of the last release without a record. Its directories may have structures of that level.
 	lastUnrecorded = 3
 	// Week is how long an upgrade stays open after the last node was upgraded.
