@@ -42,3 +42,14 @@ func TestVersion6KeepsItsFormat(t *testing.T) {
 	}
 	rig.Equal(t, d.Fingerprint(), "77a818ee874fde0d")
 }
+
+// The fingerprint pins the snapshots and digests of format version 7: a resize that counts, and one that does not.
+func TestVersion7KeepsItsFormat(t *testing.T) {
+	d := rig.NewDriver[result](t, 1, base.NewReplica(format, newMachine()), base.NewReplica(format, newMachine()))
+	for _, cmd := range []*eventlogpb.Command{
+		appending(undecided, []byte("a")), resizing(widenedBytes), retain(Retention{MaxBytes: 100}, undecided), resizing(DefaultMaxBytes),
+	} {
+		rig.Is(t, d.Apply(1, rig.Must(format.In(base.V7).Command(cmd))(t)).err, nil)
+	}
+	rig.Equal(t, d.Fingerprint(), "b244b784d71f744d")
+}

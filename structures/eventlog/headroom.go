@@ -13,8 +13,8 @@ import (
 
 // A log stays at its limit once it has carried that much. A consumer that begins at the oldest event then holds back the
 // whole log, and would stop the next append. So its handle widens the limit by half, and a writer narrows it again once
-// the consumers have caught up. Both are ordinary changes of the retention with the policy KEEP, so no rule of Apply
-// knows of them, and a crash at any point leaves a log that works.
+// the consumers have caught up. Apply ignores both commands if a program has chosen a limit meanwhile, and a crash at
+// any point leaves a log that works.
 const (
 	// headroom is what the writers may append between the warning about a consumer and a full log.
 	headroom = DefaultMaxBytes / 2
@@ -22,8 +22,6 @@ const (
 	widenedBytes = DefaultMaxBytes + headroom + 1
 	// narrowAt is above DefaultMaxBytes, so that a writer does not narrow the limit before the consumer is stored.
 	narrowAt = DefaultMaxBytes + headroom/4
-	// resizeWait bounds how long a decision may wait for its commit. A program may choose a limit meanwhile.
-	resizeWait = 5 * time.Second
 )
 
 func (m *machine) isWidened() bool {
@@ -112,39 +110,30 @@ func (l *Log[T]) keepingLimit(ctx context.Context) int64 {
 
 // resize stores a limit with the policy KEEP if isDue, which reads the state, holds on a current copy.
 func (l *Log[T]) resize(ctx context.Context, limit int64, isDue func() bool) error {
-	for l.holds(isDue) && !l.unstoredChoice.Load() {
-		var due bool
-		if err := l.handle.Read(ctx, []copycat.ReadLevel{copycat.Linearizable}, func() { due = isDue() }); err != nil || !due {
-			return err
-		}
-		brief, cancel := context.WithTimeout(ctx, resizeWait)
-		err := l.replaceLimit(brief, limit)
-		timedOut := brief.Err() != nil && ctx.Err() == nil
-		if cancel(); err == nil || !timedOut {
-			return err
-		}
+	if !l.holds(isDue) || l.unstoredChoice.Load() {
+		return nil
 	}
-	return nil
+	if !l.handle.TryUpgrade(ctx, base.V7, "widening an event log for a new consumer (automatic)") {
+		return l.resizeInVersion6(ctx, limit, isDue)
+	}
+	var due bool
+	if err := l.handle.Read(ctx, []copycat.ReadLevel{copycat.Linearizable}, func() { due = isDue() }); err != nil || !due {
+		return err
+	}
+	r, err := l.handle.ProposeAs(ctx, base.V7, &eventlogpb.Command{Op: eventlogpb.Command_RESIZE, Named: &eventlogpb.Retention{MaxBytes: limit}})
+	if errors.Is(err, copycat.ErrNoResult) { // it is committed, typically inside a snapshot
+		return nil
+	}
+	return cmp.Or(err, r.err)
 }
 
-// replaceLimit restores a limit that a program has chosen just before, because no command can be conditional.
-func (l *Log[T]) replaceLimit(ctx context.Context, limit int64) error {
-	if !l.handle.TryUpgrade(ctx, base.V6, keepFeature) {
-		return nil // the log still drops events, and stops no writer
+// applyResize executes RESIZE.
+func (m *machine) applyResize(now time.Time, limit int64) result {
+	if !m.mayKeep() {
+		return result{}
 	}
-	store := func(limit int64, policy eventlogpb.Policy) (chosen int64, err error) {
-		cmd := eventlogpb.Command{Op: eventlogpb.Command_UPDATE_RETENTION, Named: &eventlogpb.Retention{MaxBytes: limit}, Policy: policy}
-		r, err := l.handle.ProposeAs(ctx, base.V6, &cmd)
-		if errors.Is(err, copycat.ErrNoResult) { // it is committed, typically inside a snapshot
-			return 0, nil
-		}
-		return r.replacedChoice, cmp.Or(err, r.err)
-	}
-	chosen, err := store(limit, eventlogpb.Policy_KEEP)
-	if err == nil && chosen != 0 {
-		_, err = store(chosen, eventlogpb.Policy_DROP)
-	}
-	return err
+	named := &eventlogpb.Retention{MaxBytes: limit}
+	return m.applyRetention(now, &eventlogpb.Command{Op: eventlogpb.Command_UPDATE_RETENTION, Named: named, Policy: eventlogpb.Policy_KEEP})
 }
 
 // holds evaluates a condition on the local copy. It is false if the handle has stopped, which the next call reports.

@@ -1,6 +1,7 @@
 package eventlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -11,6 +12,8 @@ import (
 	"github.com/copycat-replication/copycat/copycattest"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
+	"github.com/copycat-replication/copycat/internal/testing/virtual"
+	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/structures/internal/base"
 	"github.com/copycat-replication/copycat/structures/internal/eventlogpb"
 )
@@ -68,6 +71,58 @@ func TestWideningYieldsToAChosenLimit(t *testing.T) {
 			rig.Equal(t, rig.Must(l.Status(ctx))(t).Retention, chosen)
 			rig.Equal(t, l.holds(l.machine.isWidened), chosen.MaxBytes == 0)
 		}
+	})
+}
+
+func resizing(limit int64) *eventlogpb.Command {
+	return &eventlogpb.Command{Op: eventlogpb.Command_RESIZE, Named: &eventlogpb.Retention{MaxBytes: limit}}
+}
+
+// The handle that decided to resize the log may crash at once, so Apply alone must keep the choice.
+func TestResizeKeepsAChosenLimit(t *testing.T) {
+	for name, c := range map[string]struct {
+		choice *eventlogpb.Command
+		chosen int64
+	}{
+		"no policy yet":       {retain(Retention{MaxAge: time.Hour}, undecided), 0},
+		"the default":         {retain(Retention{MaxAge: time.Hour}, keep), 0},
+		"a higher limit":      {retain(Retention{time.Hour, 1 << 30}, undecided), 1 << 30},
+		"a lower limit":       {retain(Retention{time.Hour, 1 << 20}, undecided), 1 << 20},
+		"the default's value": {retain(Retention{time.Hour, DefaultMaxBytes}, drop), DefaultMaxBytes},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMachine()
+			rig.Is(t, m.Apply(copycat.Commit{}, base.Encode(c.choice)).err, nil)
+			for _, limit := range []int64{widenedBytes, DefaultMaxBytes} {
+				rig.Is(t, m.Apply(copycat.Commit{}, base.Encode(resizing(limit))).err, nil)
+				rig.Equal(t, m.retention, Retention{time.Hour, cmp.Or(c.chosen, limit)})
+				rig.Equal(t, m.policy == keep, c.chosen == 0)
+			}
+		})
+	}
+}
+
+// An open upgrade widens the log too, and can still be rolled back.
+func TestResizeRaisesTheLevelOnlyOnceTheUpgradeIsFinal(t *testing.T) {
+	t.Parallel()
+	virtual.Run(t, virtual.Options{Nodes: 1, LevelsBehind: raftgroup.FeatureLevel - uint32(base.V6)}, func(t *testing.T, c *virtual.Cluster) {
+		c.Stop(0)
+		c.SetLevel(0, raftgroup.FeatureLevel)
+		rig.Is(t, c.Start(0), nil)
+		ctx, cc := t.Context(), c.Node(0)
+		l := rig.Must(Open[int](ctx, cc, "l"))(t)
+		expectResize := func(limit int64, level byte) {
+			t.Helper()
+			rig.Is(t, l.resize(ctx, limit, func() bool { return true }), nil)
+			rig.Equal(t, l.holds(l.machine.isWidened), limit == widenedBytes)
+			time.Sleep(time.Second) // the status follows
+			status, _ := cc.DataStructureStatus(copycat.NamedID("l"))
+			rig.Equal(t, status.FeatureLevel, uint32(level))
+		}
+		expectResize(widenedBytes, base.V6)
+		rig.Is(t, copycat.FinalizeUpgrade(ctx, cc), nil)
+		expectResize(DefaultMaxBytes, base.V7)
+		expectResize(widenedBytes, base.V7)
 	})
 }
 

@@ -18,6 +18,8 @@
 // keeps a flag, which the first command of version 6 sets. The write that needs the new default proposes that command
 // once [Handle.TryUpgrade] allows it. Until then, the machine's behaviour and digests are those of older builds.
 //
+// Version 7 adds the command that widens or narrows an event log only if no program has chosen its limit.
+//
 // # Numbers
 //
 // A number that callers see must not repeat after a restore, a recovery or a re-creation. A machine's

@@ -52,7 +52,8 @@ const (
 	V4
 	_ // level 5 has changed no ready-made structure
 	V6
-	newestVersion = V6 // that this build reads
+	V7
+	newestVersion = V7 // that this build reads
 )
 
 // In returns the format of the kind's commands that need a version.
