@@ -57,10 +57,12 @@ type journal struct{ db database }
 
 func (j journal) AppliedPosition() (copycat.Position, error) {
 	t, err := j.db.Read()
-	if len(t.Lines) > 0 && !t.Replicated {
-		return copycat.Position{}, copycat.ErrExistingData
-	}
 	return t.Position, err
+}
+
+func (j journal) HasOwnData() (bool, error) {
+	t, err := j.db.Read()
+	return len(t.Lines) > 0 && !t.Replicated, err
 }
 
 func (j journal) ApplyCommits(batch []copycat.CommitChanges) ([]any, error) {

@@ -47,8 +47,8 @@ type StateMachine interface {
 	// asks another subscriber for the snapshot.
 	//
 	// CopyCat also calls Capture at the start of a subscription, before any other method, as [SnapshotProvider] describes.
-	// That first state is written at once, and may have up to 32 MiB. If it is larger and the structure lacks it, the
-	// subscription ends with ErrExistingData. CopyCat refuses a later snapshot that is empty or the same as the first
+	// That first state is written at once, and may have up to 32 MiB. If it is larger and the structure has had no change, the
+	// subscription ends with ErrExistingData: see also [DataOwner]. CopyCat refuses a later snapshot that is empty or the same as the first
 	// state, until the state machine has written a different one. Implement [StateSizer] to lift that rule.
 	Capture() (write func(io.Writer) error, err error)
 
@@ -181,9 +181,7 @@ type TimerHandler interface {
 // data, and lock readers out. Subscription.Read waits at every level until a database without a position has the
 // structure's state, and from the start of a Restore until one has succeeded.
 //
-// Before the first Restore of a database without a position, CopyCat calls Capture. If that writes over 64 KiB more
-// than Restore would read, the subscription ends with ErrExistingData, and the database is unchanged. Import it with
-// [CreateFromSnapshot]. To protect data of any size, return ErrExistingData from AppliedPosition, as the example does.
+// A Durable must also implement [DataOwner], or Subscribe returns ErrStateMachine.
 //
 // After it has resumed, a snapshot of up to 4 KiB is refused until a later one differs, because it could be the
 // constant of a program that ignores the changes. Implement [StateSizer] to have it accepted at once.
@@ -199,6 +197,18 @@ type Durable interface {
 	// or a base with data was restored, and at each position where the structure takes a snapshot.
 	// An error ends the subscription.
 	SavePosition(p Position) error
+}
+
+// DataOwner is a StateMachine that can tell a copy of the structure from data of its own, which Restore would erase.
+// Every [Durable] must implement it. Any other StateMachine that starts with stored data should too.
+type DataOwner interface {
+	// HasOwnData reports whether the storage has data that CopyCat did not put there. Subscribe calls it, unless
+	// AppliedPosition has returned a position. If it is true, Subscribe returns ErrExistingData and changes nothing:
+	// import the data with [CreateFromSnapshot]. Subscribe returns its error as ErrStateMachine.
+	//
+	// What an interrupted Restore has left is not the storage's own data. So store a mark with the first write of
+	// Restore and after an import, and report data without that mark.
+	HasOwnData() (bool, error)
 }
 
 // Digester is a StateMachine whose copies are compared with each other before each snapshot.

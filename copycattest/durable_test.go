@@ -29,6 +29,8 @@ func (s *storedStock) ApplyCommit(c copycat.Commit, changes [][]byte) []any {
 
 func (s *storedStock) AppliedPosition() (copycat.Position, error) { return s.at, nil }
 
+func (*storedStock) HasOwnData() (bool, error) { return false, nil }
+
 func (s *storedStock) SavePosition(p copycat.Position) error {
 	s.at = p
 	return nil

@@ -6,6 +6,11 @@ type Durable interface {
 	SavePosition(p Position) error
 }
 
+// DataOwner is an optional interface of a StateMachine, which a Durable must have. See copycat.DataOwner.
+type DataOwner interface {
+	HasOwnData() (bool, error)
+}
+
 // Progress is told which calls a state machine does not get. Its methods must not block.
 type Progress interface {
 	// Skipped says that the state has reached a position by a snapshot or from its own storage.

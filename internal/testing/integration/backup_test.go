@@ -127,6 +127,7 @@ type positionedWords struct {
 }
 
 func (p *positionedWords) AppliedPosition() (copycat.Position, error) { return p.stored, nil }
+func (p *positionedWords) HasOwnData() (bool, error)                  { return false, nil }
 func (p *positionedWords) SavePosition(copycat.Position) error        { return nil }
 
 func TestBackupRestoresASeparateCluster(t *testing.T) {

@@ -246,6 +246,8 @@ type storedFollower struct {
 
 func (f *storedFollower) AppliedPosition() (copycat.Position, error) { return f.position, nil }
 
+func (*storedFollower) HasOwnData() (bool, error) { return false, nil }
+
 func (*storedFollower) SavePosition(copycat.Position) error { return nil }
 
 func (*storedFollower) ApplyCommit(copycat.Commit, [][]byte) []any { return nil }

@@ -24,25 +24,47 @@ func expectRefusal(ctx context.Context, t *testing.T, cc copycat.CopyCat, m copy
 	rig.Is(t, sub.Unsubscribe(ctx), nil)
 }
 
+// expectOwnDataRefused wants the refusal from Subscribe itself.
+func expectOwnDataRefused(ctx context.Context, t *testing.T, cc copycat.CopyCat, m copycat.StateMachine) {
+	t.Helper()
+	err := rig.Err(copycat.SubscribeWith(ctx, cc, tapeID, m))
+	rig.Is(t, err, copycat.ErrExistingData)
+	rig.Equal(t, strings.Contains(err.Error(), "CreateFromSnapshot"), true)
+}
+
 // unreadableTape cannot capture its state before it is restored.
 type unreadableTape struct{ *tape }
 
 func (d unreadableTape) Capture() (func(io.Writer) error, error) { panic("a table is missing") }
 
+// ownerInMemory is no Durable, but has HasOwnData.
+type ownerInMemory struct {
+	copycat.StateMachine
+	copycat.DataOwner
+}
+
 func TestExistingDataIsRefused(t *testing.T) {
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
-		home, existing := rig.Must(openTape(ctx, c.Node(0), &tape{}))(t), tapeOf(1<<20)
-		expectRefusal(ctx, t, c.Node(1), existing)
-		expectRefusal(ctx, t, c.Node(1), unreadableTape{existing})
+		expectAllRefused := func(cc copycat.CopyCat) {
+			for _, size := range []int{1, 1 << 20} {
+				existing := ownTapeOf(size)
+				for _, m := range []copycat.StateMachine{existing, unreadableTape{existing}, ownerInMemory{existing, existing}} {
+					expectOwnDataRefused(ctx, t, cc, m)
+				}
+				rig.Equal(t, len(existing.content()), size)
+			}
+		}
+		expectAllRefused(c.Node(1))
+		home := rig.Must(openTape(ctx, c.Node(0), &tape{}))(t)
+		expectAllRefused(c.Node(1))
 
 		rig.Must(home.Propose(ctx, make([]byte, 500_000)))(t)
 		rig.Is(t, copycat.TakeSnapshot(ctx, c.Node(0), tapeID), nil)
 		c.Crash(1)
-		expectRefusal(ctx, t, c.Start(1), existing)
-		rig.Equal(t, len(existing.content()), 1<<20)
+		expectAllRefused(c.Start(1))
 
-		// A crash inside Restore has left a part of the data, and no position.
-		for _, torn := range []*tape{tapeOf(400_000), tapeOf(500_000)} {
+		// A crash inside Restore has left a part of the data, and no position. The structure may have shrunk since.
+		for _, torn := range []*tape{tapeOf(400_000), tapeOf(500_000), tapeOf(1 << 20), tapeOf(oversized)} {
 			rig.Must(openTape(ctx, c.Node(1), torn))(t)
 			rig.Equal(t, torn.content() == string(make([]byte, 500_000)), true)
 		}
@@ -50,26 +72,35 @@ func TestExistingDataIsRefused(t *testing.T) {
 	})
 }
 
-func TestOversizedStateIsRefused(t *testing.T) {
-	for name, wrap := range map[string]func(*tape) copycat.StateMachine{
-		"durable":   func(d *tape) copycat.StateMachine { return d },
-		"in memory": func(d *tape) copycat.StateMachine { return tapeInMemory{d} },
-	} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
-				existing := tapeOf(oversized)
-				expectRefusal(ctx, t, c.Node(0), wrap(existing))
-				other := rig.Must(openTape(ctx, c.Node(1), wrap(&tape{})))(t)
-				expectRefusal(ctx, t, c.Node(0), wrap(existing))
-				rig.Is(t, importTape(ctx, c.Node(0), tapeOf(1)), copycat.ErrExists)
+// The author must notice the missing method on a database that has a position, and not on the next new disk.
+func TestDurableNeedsHasOwnData(t *testing.T) {
+	simulate(t, 1, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		resuming := &tape{}
+		first := rig.Must(openTape(ctx, c.Node(0), resuming))(t)
+		rig.Must(first.Propose(ctx, []byte("a")))(t)
+		rig.Is(t, first.Unsubscribe(ctx), nil)
+		for _, d := range []*tape{resuming, {}} {
+			without := struct {
+				copycat.StateMachine
+				copycat.Durable
+			}{d, d}
+			err := rig.Err(copycat.SubscribeWith(ctx, c.Node(0), tapeID, without))
+			rig.Is(t, err, copycat.ErrStateMachine)
+			rig.Equal(t, strings.Contains(err.Error(), "HasOwnData"), true)
+		}
+	})
+}
 
-				rig.Must(other.Propose(ctx, []byte("a")))(t)
-				rig.Is(t, copycat.TakeSnapshot(ctx, c.Node(1), tapeID), nil)
-				expectRefusal(ctx, t, c.Node(1), wrap(existing))
-				rig.Equal(t, len(existing.content()), oversized)
-			})
-		})
-	}
+func TestOversizedStateIsRefused(t *testing.T) {
+	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
+		existing := tapeOf(oversized)
+		expectRefusal(ctx, t, c.Node(0), existing) // it cannot become the base
+		expectRefusal(ctx, t, c.Node(0), tapeInMemory{existing})
+		rig.Must(openTape(ctx, c.Node(1), &tape{}))(t)
+		expectRefusal(ctx, t, c.Node(0), tapeInMemory{existing}) // it cannot be a copy
+		rig.Is(t, importTape(ctx, c.Node(0), tapeOf(1)), copycat.ErrExists)
+		rig.Equal(t, len(existing.content()), oversized)
+	})
 }
 
 func TestOversizedChannelStateIsRefused(t *testing.T) {

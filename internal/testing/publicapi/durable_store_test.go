@@ -27,6 +27,7 @@ var (
 type tape struct {
 	delay                   time.Duration // of a transaction
 	failApply, failRestores atomic.Bool
+	isOwn                   bool // its data is from before CopyCat
 
 	mu           sync.Mutex
 	data         []byte
@@ -35,6 +36,14 @@ type tape struct {
 }
 
 func tapeOf(size int) *tape { return &tape{data: bytes.Repeat([]byte{'x'}, size)} }
+
+func ownTapeOf(size int) *tape {
+	d := tapeOf(size)
+	d.isOwn = true
+	return d
+}
+
+func (d *tape) HasOwnData() (bool, error) { return d.isOwn, nil }
 
 func (d *tape) content() string {
 	d.mu.Lock()

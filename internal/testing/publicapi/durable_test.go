@@ -29,6 +29,8 @@ func (l *durableList) AppliedPosition() (copycat.Position, error) {
 	return l.at, l.loadErr
 }
 
+func (*durableList) HasOwnData() (bool, error) { return false, nil }
+
 func (l *durableList) SavePosition(p copycat.Position) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -128,6 +128,8 @@ func (d *durableCopy) AppliedPosition() (api.Position, error) {
 	return d.resumed, nil
 }
 
+func (*durableCopy) HasOwnData() (bool, error) { return false, nil }
+
 func (d *durableCopy) ApplyCommit(c api.Commit, changes [][]byte) []any {
 	if !d.resumed.IsZero() {
 		d.w.seen["changes after a resume"]++

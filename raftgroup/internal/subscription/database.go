@@ -11,7 +11,7 @@ import (
 
 // advance notes that the machine has the structure's whole state up to an entry. See applyWaiters.advance.
 func (m *machine) advance(index uint64, last *grouplog.Delivery, results []any) {
-	if m.unverified = false; m.progress.partial.Load() {
+	if m.unpositioned = false; m.progress.partial.Load() {
 		m.progress.partial.Store(false)
 	}
 	if m.recovering {

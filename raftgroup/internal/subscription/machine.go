@@ -30,8 +30,8 @@ type machine struct {
 	broken error       // its too: the state is not known, and nothing is applied any more
 	torn   bool        // its too: Restore was called, and no load has succeeded since
 
-	unverified bool // its too: the state may be data that the structure never had: see protectExisting
-	recovering bool // its too: the host may remember a failure of the database
+	unpositioned bool // its too: the database had no position, and has not got the structure's state yet
+	recovering   bool // its too: the host may remember a failure of the database
 
 	writing atomic.Bool    // a snapshot that was captured
 	writer  sync.WaitGroup // does that
@@ -153,7 +153,7 @@ func (m *machine) caughtUp(d *deliverer) {
 		m.publishDeadline(d.cursor.State)
 		m.publishSize(d)
 	}
-	awaitsBase := m.unverified && (d.cursor.State == nil || !d.cursor.State.BaseSet)
+	awaitsBase := m.unpositioned && (d.cursor.State == nil || !d.cursor.State.BaseSet)
 	hasState := d.rendezvous == nil && m.broken == nil && !awaitsBase
 	if hasState && !m.resume.covers(d.index()+1, position.CallTimer) {
 		index := d.index()
@@ -439,10 +439,7 @@ func (m *machine) loadBase(base []byte, at *grouplog.State) error {
 
 // replaceState calls Restore with from, which reads through watched.
 func (m *machine) replaceState(from io.Reader, watched *watchedReader) error {
-	if m.protectExisting(watched.size); m.broken != nil {
-		return m.broken
-	}
-	m.torn, m.resume.skipping = true, false
+	m.torn, m.unpositioned, m.resume.skipping = true, false, false
 	m.progress.partial.Store(m.durable != nil)
 	watched.restoring.Store(m)
 	err := m.call("Restore", func() error {

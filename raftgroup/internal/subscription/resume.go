@@ -25,11 +25,16 @@ func (r *resumption) covers(index uint64, call uint32) bool {
 }
 
 // StoredPosition asks a durable state machine where to resume. For others it returns the zero Position.
+// It refuses a state machine that has data of its own.
 func StoredPosition(cluster id.Cluster, cfg api.SubscriptionConfig) (api.Position, error) {
 	durable, ok := cfg.Machine.(api.Durable)
+	_, isOwner := cfg.Machine.(api.DataOwner)
 	switch {
 	case !ok:
-		return api.Position{}, nil
+		return api.Position{}, checkOwnData(cfg.Machine)
+	case !isOwner: // also with a position, or the program would first fail on a new disk
+		return api.Position{}, fmt.Errorf("%w: a durable state machine needs the method HasOwnData() (bool, error) of copycat.DataOwner, "+
+			"which keeps Restore from erasing data that the structure lacks", api.ErrStateMachine)
 	case extensionsOf(cfg.Machine).applier == nil:
 		return api.Position{}, fmt.Errorf("%w: a durable state machine needs ApplyCommit, which passes the position to store", api.ErrStateMachine)
 	}
@@ -38,7 +43,7 @@ func StoredPosition(cluster id.Cluster, cfg api.SubscriptionConfig) (api.Positio
 		return p, fmt.Errorf("%w: AppliedPosition: %w", api.ErrStateMachine, err)
 	}
 	if p.IsZero() {
-		return p, nil
+		return p, checkOwnData(cfg.Machine)
 	}
 	if position.PartsOf(p).IsInsideCall() {
 		return p, fmt.Errorf("%w: AppliedPosition: %s is inside a call, whose other changes would be skipped: store Commit.Position", api.ErrStateMachine, p)
@@ -53,7 +58,7 @@ func (s *Subscription) ResumeAt(p api.Position) {
 	}
 	s.machine.recovering = true
 	if p.IsZero() {
-		s.machine.unverified = true
+		s.machine.unpositioned = true
 		s.machine.progress.partial.Store(true) // a crash may have interrupted Restore
 		return
 	}
