@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/virtual"
+	"github.com/copycat-replication/copycat/raftgroup"
 )
 
 type tally struct{ Changes int }
@@ -53,11 +56,59 @@ func (c countingCluster) expectTally(node, want int) {
 	}
 }
 
+// simulateOpenUpgrade is simulateCounting in a cluster that can still return to feature level 6.
+func simulateOpenUpgrade(t *testing.T, test func(countingCluster)) {
+	virtual.Run(t, virtual.Options{Nodes: 3, LevelsBehind: raftgroup.FeatureLevel - 6, Configure: func(_ int, cfg *copycat.Config) {
+		cfg.Logger, cfg.SnapshotEntries = slog.New(slog.DiscardHandler), 50
+	}}, func(t *testing.T, c *virtual.Cluster) { test(countingCluster{c, t}) })
+}
+
+func (c countingCluster) expectRefusedSnapshot() {
+	c.t.Helper()
+	if err := copycat.TakeSnapshot(c.t.Context(), c.Node(0), countedID); !errors.Is(err, copycat.ErrNoSnapshot) || !strings.Contains(err.Error(), "another kind") {
+		c.t.Errorf("TakeSnapshot returns %v", err)
+	}
+}
+
+func TestFirstTypedChangeRecordsTheKind(t *testing.T) {
+	t.Parallel()
+	simulateCounting(t, 3, 50, func(c countingCluster) {
+		c.dashboard(0, 0)
+		_, err := c.openTally(1, tallying).Propose(c.t.Context(), order{"tea"})
+		c.check(err)
+		c.Crash(1)
+		c.check(c.Start(1))
+		time.Sleep(time.Minute)
+		c.expectRefusedSnapshot()
+		c.expectTally(1, 1)
+	})
+}
+
+func TestTypedMachineThatOnlyReadsRecordsTheKind(t *testing.T) {
+	t.Parallel()
+	simulateCounting(t, 3, 50, func(c countingCluster) {
+		c.dashboard(0, 0)
+		reader := c.openTally(1, tallying)
+		writer, err := copycat.SubscribeToDataStructureWith(c.t.Context(), c.Node(2), countedID, nil)
+		c.check(err)
+		c.check(writer.Propose(c.t.Context(), []byte(`{"Item":"tea"}`)))
+		time.Sleep(5 * time.Second)
+		c.await(time.Minute, "the group quiesces", func() bool { return c.status(0).Quiet })
+		c.check(reader.Unsubscribe(c.t.Context()))
+		c.expectRefusedSnapshot()
+		c.expectTally(1, 1)
+		if commits := c.status(0).Snapshot; commits != 0 {
+			c.t.Errorf("the kind has cost a snapshot of %d commits", commits)
+		}
+	})
+}
+
+// A follower of feature level 6 ignores the log's record, and learns the kind only from a snapshot.
 func TestTypedMachineClaimsAFollowersStructure(t *testing.T) {
 	t.Parallel()
 	for _, discards := range []bool{false, true} {
 		t.Run(fmt.Sprint("DiscardUnknown=", discards), func(t *testing.T) {
-			simulateCounting(t, 3, 50, func(c countingCluster) {
+			simulateOpenUpgrade(t, func(c countingCluster) {
 				c.dashboard(0, 0)
 				machine := tallying
 				machine.DiscardUnknown = discards
@@ -80,24 +131,65 @@ func TestTypedMachineClaimsAFollowersStructure(t *testing.T) {
 	}
 }
 
-// The first changes make a snapshot due at once. The follower is asked before the claim reaches it, and may finish later.
+// A writer's changes make a snapshot due before the TypedMachine subscribes, and the follower finishes it afterwards.
 func TestTypedMachineReplacesAFollowersEarlySnapshot(t *testing.T) {
 	t.Parallel()
-	for _, delay := range []time.Duration{0, 2 * time.Second} {
+	for _, delay := range []time.Duration{time.Second, 3 * time.Second} {
 		t.Run(delay.String(), func(t *testing.T) {
 			simulateCounting(t, 3, 50, func(c countingCluster) {
 				calls := c.dashboard(0, delay)
+				writer, err := copycat.SubscribeToDataStructureWith(c.t.Context(), c.Node(1), countedID, nil)
+				c.check(err)
+				for range 59 {
+					c.check(writer.Propose(c.t.Context(), []byte(`{"Item":"tea"}`)))
+				}
+				c.await(time.Minute, "the follower's snapshot begins", func() bool { return calls.Load() > 1 })
 				service := c.openTally(2, tallying)
-				c.check(service.ReadBarrier(c.t.Context()))
-				for range 60 {
-					c.check(service.Send(c.t.Context(), order{"tea"}))
-					time.Sleep(2 * time.Millisecond)
-				}
-				if time.Sleep(20 * time.Second); calls.Load() < 2 {
-					c.t.Error("the follower has produced no snapshot")
-				}
+				_, err = service.Propose(c.t.Context(), order{"tea"})
+				c.check(err)
+				time.Sleep(20 * time.Second)
 				c.check(service.Unsubscribe(c.t.Context()))
 				c.expectTally(1, 60)
+			})
+		})
+	}
+}
+
+// The first changes make a snapshot due at once, and the follower is the oldest subscriber.
+func TestFollowerRefusesTheFirstSnapshotAfterTypedChanges(t *testing.T) {
+	t.Parallel()
+	simulateCounting(t, 3, 50, func(c countingCluster) {
+		calls := c.dashboard(0, 0)
+		service := c.openTally(2, tallying)
+		for range 60 {
+			c.check(service.Send(c.t.Context(), order{"tea"}))
+			time.Sleep(2 * time.Millisecond)
+		}
+		if time.Sleep(20 * time.Second); calls.Load() > 1 {
+			c.t.Error("the follower has produced a snapshot")
+		}
+		c.check(service.Unsubscribe(c.t.Context()))
+		c.expectTally(1, 60)
+	})
+}
+
+// The owner has a snapshot, or has written a change that the TypedMachine cannot decode.
+func TestMistakenTypedChangeRecordsNoKind(t *testing.T) {
+	t.Parallel()
+	for _, changes := range []int{1, 60} {
+		t.Run(fmt.Sprint(changes), func(t *testing.T) {
+			simulateCounting(t, 1, 50, func(c countingCluster) {
+				owner := c.subscribe(0, new(countingReader))
+				owner.write(changes, 1)
+				time.Sleep(5 * time.Second)
+				mistaken := c.openTally(0, tallying)
+				time.Sleep(time.Second)
+				c.check(mistaken.Send(c.t.Context(), order{"tea"}))
+				time.Sleep(time.Second)
+				_ = mistaken.Unsubscribe(c.t.Context()) // it may have failed to load the state
+				owner.write(60, 1)
+				c.awaitSnapshotOf(uint64(changes+2), time.Minute)
+				c.checkStoredCount(0, int64(changes+1+60))
 			})
 		})
 	}

@@ -35,6 +35,7 @@ type Cursor struct {
 	ReadAhead     uint64  // bytes; 0: readAhead
 	Cipher        *Cipher // nil: the subscription has no keyring
 	Lends         bool    // the receiver neither keeps nor changes payloads, so they may be the log's own bytes
+	PassedTyped   bool    // it has passed an entry with flagTyped
 	Prefetched    []*raftpb.Entry
 	payloads      *[][]byte // of payloadSlices, for the payloads handed out last and next; nil: none yet
 }
@@ -165,6 +166,7 @@ func (c *Cursor) apply(e *raftpb.Entry, plain []byte) (Delivery, error) {
 	if err != nil {
 		return Delivery{}, err
 	}
+	c.PassedTyped = c.PassedTyped || isMarkedTyped(e)
 	if plain != nil {
 		o.Batch.Body, o.Base = plain, plain
 	}

@@ -22,7 +22,7 @@
 // readdelay.go has the read delay that is in force, and share.go the tables that cursors share.
 // gatedoptions.go lists the options that need a feature level, and voterlist.go says how replicas agree on one of them.
 // proxy.go marks the sessions that a node holds for the copycat command, and earlyexpiry.go those without a lease.
-// optional.go says which snapshots other data centers may skip.
+// optional.go says which snapshots other data centers may skip, and typedmark.go marks the entries of a TypedMachine.
 // outline.go shortens a batch to what the state needs of it, for the replay after a restart.
 // keys.go has the keys of an encrypted structure, and cipher.go encrypts and decrypts its entries.
 package grouplog

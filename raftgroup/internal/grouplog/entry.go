@@ -15,7 +15,7 @@ import (
 //
 //	0  u8   format version
 //	1  u8   kind
-//	2  u16  flags: flagVerified and flagSealed
+//	2  u16  flags: flagVerified, flagSealed and flagTyped
 //	4  i64  leader's clock, Unix nanoseconds, stamped by the leader at append
 //
 // A batch continues:

@@ -57,6 +57,9 @@ type Config struct {
 	// FeatureLevel returns the feature level that a node advertised last. It must not block.
 	// Nil means that all nodes run this build.
 	FeatureLevel func(id.Node) (level uint32, known bool)
+	// FinalLevel returns the feature level below which the cluster can no longer be rolled back. It must not block.
+	// Nil means that no upgrade is open.
+	FinalLevel func() uint32
 	// Unhosted, if not nil, hears of each message for a group that has no started replica here.
 	// It must not block.
 	Unhosted func(id.Group)

@@ -25,6 +25,11 @@ func (e *Env) ClusterLevel() grouplog.Level {
 	return max(lowest, grouplog.MinPeerLevel)
 }
 
+// Upgraded reports whether the cluster has no node below a feature level, and cannot be rolled back to one.
+func (e *Env) Upgraded(level grouplog.Level) bool {
+	return e.FinalLevel == nil || grouplog.Level(e.FinalLevel()) >= level
+}
+
 // SendNode queues a message from host to host, which belongs to no group. It may be lost.
 func (e *Env) SendNode(to id.Node, kind byte, m grouplog.Record) {
 	if err := e.Network.Send(to, api.Message{Payload: grouplog.Marshal(m, kind), Urgent: true}); err != nil {

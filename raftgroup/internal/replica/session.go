@@ -43,6 +43,7 @@ type Session struct {
 	baseReady        bool
 	basing           retry.Backoff // of the base
 	refusing         retry.Backoff // of the refusal of a snapshot
+	marking          retry.Backoff // of a TypedMachine's mark
 	invitation       *invitation   // the last one; nil: there was none
 	claims           uint8         // snapshots after which it has invited itself again
 }

@@ -33,6 +33,7 @@ func (ss *sessions) checkKeys(g *Replica, sub *Session) bool {
 
 // proposeBatch encrypts a batch if the subscription has a keyring, and proposes it. It needs mayProposeData.
 func (s *Session) proposeBatch(g *Replica, data []byte) error {
+	s.markChanges(g, data)
 	if s.keys != nil {
 		b, err := grouplog.DecodeBatch(data)
 		if err == nil {

@@ -122,6 +122,7 @@ func (d *deliverer) advance() step {
 	d.switched = false
 	d.group.Share(d.cursor.State)
 	dl.deliveredIndex.Store(d.cursor.State.Index)
+	dl.evidence.claim.noteCursor(&d.cursor)
 	if e.Kind == grouplog.DeliverBase {
 		dl.evidence.noteStored(e.Base) // first: a machine that resumes skips the base
 	}

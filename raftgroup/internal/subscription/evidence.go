@@ -134,7 +134,11 @@ func (e *stateEvidence) noteStored(head []byte) {
 func (e *stateEvidence) checkKind() error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.checksKind || e.storedKind == programsOwn || e.storedKind == e.ownKind {
+	kind := e.storedKind
+	if kind == programsOwn && e.claim.recorded.Load() {
+		kind = typed
+	}
+	if e.checksKind || kind == programsOwn || kind == e.ownKind {
 		return nil
 	}
 	return errOtherKind

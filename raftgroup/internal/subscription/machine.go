@@ -138,7 +138,7 @@ func (m *machine) apply(d *deliverer) {
 	}
 	clear(changes)
 	m.noteDropped(false)
-	m.noteDecoded()
+	m.noteDecoded(true)
 	m.publishDeadline(d.cursor.State)
 	if m.broken == nil {
 		m.advance(d.index(), &d.readyFrom, results)
@@ -457,5 +457,6 @@ func (m *machine) replaceState(from io.Reader, watched *watchedReader) error {
 	m.obstacles.failedRestores.Store(0)
 	m.obstacles.failedLoad.Store(nil)
 	m.noteDropped(true)
+	m.noteDecoded(false)
 	return nil
 }
