@@ -17,6 +17,9 @@ var (
 	// ErrPeerLooking says that a peer answers, and is in no cluster yet. It comes
 	// wrapped in ErrNoCluster.
 	ErrPeerLooking = errors.New("it is looking for a cluster itself")
+	// ErrPeerPresent says that a node has answered which is a member of a cluster, or may be one, but
+	// could not be joined. It comes wrapped in ErrNoCluster.
+	ErrPeerPresent = errors.New("a node has answered, but this one could not join it")
 	// ErrWrongCluster says that a peer belongs to another cluster; the text
 	// names both.
 	ErrWrongCluster = errors.New("peer belongs to another cluster")

@@ -87,8 +87,10 @@ func TestPeerByItsOtherPort(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		cfg := testConfig(t, "", start(t, testConfig(t, "")).Status().CopyCatAddress)
 		cfg.JoinTimeout = time.Second
-		if err := refused(t, cfg, copycat.ErrNoCluster); !strings.Contains(err.Error(), "gossip port") {
-			t.Errorf("%v does not say that a gossip port is wanted", err)
+		for _, cfg.Bootstrap = range []bool{false, true} { // the member is not absent
+			if err := refused(t, cfg, copycat.ErrNoCluster); !strings.Contains(err.Error(), "gossip port") {
+				t.Errorf("%v does not say that a gossip port is wanted", err)
+			}
 		}
 	})
 }
