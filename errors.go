@@ -207,9 +207,11 @@ var (
 var ErrForeignPosition = raftgroup.ErrForeignPosition
 
 // ErrDiverged means that copies of a structure had different digests at the same log position.
+// Together with ErrStateMachine, it has ended a subscription whose replay reached another state than the acknowledged
+// one. Nothing is lost: run the earlier version and call TakeSnapshot, or subscribe with WithAcceptReplay.
 var ErrDiverged = engine.ErrDiverged
 
-// DivergenceError is ErrDiverged with the node IDs concerned. The subscription continues.
+// DivergenceError is ErrDiverged with the node IDs concerned. Without ErrStateMachine, the subscription continues.
 //
 //   - Outvoted copies differ from most others. Their snapshots are not adopted.
 //   - Tied copies differ from each other, and no digest had the most votes.
@@ -217,6 +219,7 @@ var ErrDiverged = engine.ErrDiverged
 //   - Own says that the subscription which gets the error is outvoted or tied.
 //   - Structure and Index say where they disagreed.
 //   - SnapshotDisputed says that the adopted snapshot came from one of the copies that disagree.
+//   - Replayed says that this copy's replay differs from the digest in the log. The lists are empty.
 //
 // See [github.com/copycat-replication/copycat/raftgroup/api.DivergenceError].
 type DivergenceError = engine.DivergenceError

@@ -211,11 +211,25 @@ type DataOwner interface {
 	HasOwnData() (bool, error)
 }
 
-// Digester is a StateMachine whose copies are compared with each other before each snapshot.
+// Digester is a StateMachine whose copies are compared with each other, and with the log. The copies commit their digests
+// before each snapshot, a minute after a change, and when a copy that has written stops.
+//
+// A copy that replays the log must reach the newest of those digests. Otherwise its subscription ends with ErrDiverged,
+// unless it is a Durable or has WithAcceptReplay. A copy without a digest voids the earlier ones.
 type Digester interface {
-	// StateDigest returns bytes that are equal exactly when two states are, such as a hash. Nil skips the
-	// comparison. It is called like Apply, once for each snapshot, and changes wait for it.
+	// StateDigest returns bytes that are equal exactly when two states are, such as a hash. Nil skips the comparison.
+	// It is called like Apply, and changes wait for it. The longer it takes, the rarer are the calls between snapshots.
 	StateDigest() []byte
+}
+
+// WithAcceptReplay lets a state machine go on if its replay of the log reaches another state than the one that was
+// acknowledged. The copy logs a warning, and commits its own digest. Running copies with the earlier state still differ
+// from it. Remove the option in the next deploy, because it accepts every such difference.
+func WithAcceptReplay() SubscribeOption {
+	return func(r *subscribeRequest) error {
+		r.config.AcceptReplay = true
+		return nil
+	}
 }
 
 // Epoch is the part of a structure's history that follows a restore, a recovery or a re-creation. Its field

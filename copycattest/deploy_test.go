@@ -74,6 +74,13 @@ func withTypes[S, C any]() copycat.TypedMachine[S, C, int] {
 	return copycat.TypedMachine[S, C, int]{Apply: func(*S, C, copycat.Commit) int { return 0 }}
 }
 
+// paying returns a version with the state S that applies payments as v1 does.
+func paying[S any](balances func(*S) map[string]int) copycat.TypedMachine[S, paymentV1, int] {
+	return copycat.TypedMachine[S, paymentV1, int]{Apply: func(state *S, p paymentV1, c copycat.Commit) int {
+		return v1.Apply(&bankV1{balances(state)}, p, c)
+	}}
+}
+
 func expectNamed(t *testing.T, err, want error, text string) {
 	t.Helper()
 	if !errors.Is(err, want) || !strings.Contains(err.Error(), text) {
@@ -200,7 +207,7 @@ func TestDeployAddsAStructToTheState(t *testing.T) {
 	}
 	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
 		compact(t, deploy(t, c, v1), paymentV1{"alice", 10})
-		compact(t, deploy(t, c, withTypes[limited, paymentV1]()), paymentV1{})
+		compact(t, deploy(t, c, paying(func(b *limited) map[string]int { return b.Balances })), paymentV1{})
 		stateOf(t, deploy(t, c, v1))
 		expectComplete(t, c.Node(0))
 	})
@@ -219,7 +226,7 @@ func TestDeployRenamesAField(t *testing.T) {
 		expectCondition(t, c, copycat.ConditionCopyIncomplete)
 		rig.Equal(t, stateOf(t, deploy(t, c, v1)).Balances["alice"], 600)
 
-		rig.Equal(t, len(stateOf(t, deploy(t, c, withTypes[tagged, paymentV1]())).Accounts), 1)
+		rig.Equal(t, stateOf(t, deploy(t, c, paying(func(b *tagged) map[string]int { return b.Accounts }))).Accounts["alice"], 600)
 		expectComplete(t, c.Node(0))
 	})
 }
@@ -246,11 +253,14 @@ func TestDeployAddsAKindOfChange(t *testing.T) {
 		*frozen = *frozen || c.Op == "freeze" || c.Freeze != ""
 		return 0
 	}}
-	for change, survives := range map[newChange]bool{{Op: "freeze"}: false, {Freeze: "alice"}: true} {
+	for change, want := range map[newChange]error{{Op: "freeze"}: copycat.ErrDiverged, {Freeze: "alice"}: copycat.ErrCopyIncomplete} {
 		deploys(t, func(t *testing.T, c *copycattest.Simulation) {
 			got(deploy(t, c, newer).Propose(t.Context(), change))(t)
-			compact(t, deploy(t, c, withTypes[bool, oldChange]()), oldChange{})
-			rig.Equal(t, stateOf(t, deploy(t, c, newer)), survives)
+			older := deploy(t, c, withTypes[bool, oldChange]())
+			if rig.Is(t, older.ReadBarrier(t.Context()), want); errors.Is(want, copycat.ErrCopyIncomplete) {
+				compact(t, older, oldChange{})
+			}
+			rig.Equal(t, stateOf(t, deploy(t, c, newer)), true)
 		})
 	}
 }
@@ -301,8 +311,8 @@ func TestDeployAddsACheck(t *testing.T) {
 	unconditional.Apply = func(b *bankV1, p paymentV3, c copycat.Commit) bool { p.Rules = 1; return applyWithRules(b, p, c) }
 	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
 		got(deploy(t, c, v1).Propose(t.Context(), paymentV1{"alice", -10}))(t)
-		rig.Equal(t, stateOf(t, deploy(t, c, unconditional)).Balances["alice"], 0)
-		expectComplete(t, c.Node(0))
+		rig.Is(t, deploy(t, c, unconditional).ReadBarrier(t.Context()), copycat.ErrDiverged)
+		expectCondition(t, c, copycat.ConditionStateMachineFailed)
 
 		bank := deploy(t, c, versioned)
 		rig.Equal(t, got(bank.Propose(t.Context(), paymentV3{"alice", -10, 1}))(t), false)
@@ -404,11 +414,13 @@ func TestDeployAddsADerivedField(t *testing.T) {
 			return b.Payments
 		}}
 	}
-	state, noticed := afterAnOldSnapshot(t, counting(true), payment{Amount: 10})
-	rig.Equal(t, state.Payments, 0)
-	rig.Equal(t, noticed, false)
+	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
+		got(deploy(t, c, counting(true)).Propose(t.Context(), payment{Amount: 10}))(t)
+		rig.Is(t, deploy(t, c, withTypes[bankV1, paymentV1]()).ReadBarrier(t.Context()), copycat.ErrDiverged)
+		rig.Equal(t, stateOf(t, deploy(t, c, counting(true))).Payments, 1)
+	})
 
-	state, noticed = afterAnOldSnapshot(t, counting(false), payment{10, true})
+	state, noticed := afterAnOldSnapshot(t, counting(false), payment{10, true})
 	rig.Equal(t, state.Payments, 1)
 	rig.Equal(t, noticed, true)
 }

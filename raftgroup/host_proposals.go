@@ -21,7 +21,7 @@ func (h *Host) AwaitProposals(ctx context.Context, wait func(context.Context, id
 	defer cancel()
 	settled := make([]chan struct{}, len(subs))
 	for i, s := range subs {
-		if s.Proposals().MayHavePending() {
+		if s.Proposals().MayHavePending() || s.BeginLastRound() {
 			settled[i] = make(chan struct{})
 			waiting.Go(func() {
 				defer close(settled[i])

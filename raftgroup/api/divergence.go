@@ -27,7 +27,9 @@ type DivergenceError struct {
 	Own       bool     // the subscription that gets this error is outvoted or tied
 	// SnapshotDisputed means that the adopted snapshot came from one of the copies that disagree.
 	SnapshotDisputed bool
-	Name             string // of the structure, if RecordName has given it one
+	// Replayed means that this copy has replayed the log to another state than the log's digest describes. The lists are empty.
+	Replayed bool
+	Name     string // of the structure, if RecordName has given it one
 }
 
 // Error lists the nodes.
@@ -41,6 +43,9 @@ func (e *DivergenceError) Error() string {
 	list("outvoted", e.Outvoted)
 	list("tied", e.Tied)
 	list("agreeing", e.Agreeing)
+	if e.Replayed {
+		text += "; this program has reached another state there than the one that was acknowledged"
+	}
 	if e.SnapshotDisputed {
 		text += "; the adopted snapshot is disputed"
 	}

@@ -28,6 +28,8 @@ type SubscriptionConfig struct {
 	SessionTTL time.Duration
 	// EarlyExpiry lets a session with a TTL expire as soon as its node seems lost. See copycat.WithEarlyExpiry.
 	EarlyExpiry bool
+	// AcceptReplay lets a Machine go on if its replay differs from the log's digest. See copycat.WithAcceptReplay.
+	AcceptReplay bool
 	// Keyring, if not nil, encrypts the structure. See copycat.WithKeyring.
 	Keyring *Keyring
 	// Relay subscribes a Machine to an encrypted structure without a keyring. It gets ciphertext, makes no

@@ -122,6 +122,9 @@ func (f *Facts) divergenceConditions() (found []Condition) {
 			Kind: condition.Diverged, Severity: condition.Warning, Structure: g.Group.Structure, Cause: g.Divergence,
 			Remedy: "fix the state machine, then subscribe again with empty state on each outvoted or tied node; keep the agreeing nodes running",
 		}
+		if g.Divergence.Replayed {
+			c.Remedy = "if only the digest has changed on purpose, run copycat snapshot; otherwise stop this program, and run the earlier version with empty state"
+		}
 		if g.Divergence.SnapshotDisputed {
 			c.Remedy = "a restart may load the wrong state: stop the nodes whose copies are wrong, run copycat snapshot, and start them when this has cleared"
 		}

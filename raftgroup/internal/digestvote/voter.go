@@ -101,12 +101,19 @@ func (c *Check) Verdict(ref snapshot.Ref, producer *Voter, st *grouplog.State, h
 	switch {
 	case c == nil:
 		return false, true
+	case st.Digests.IsClosed(ref.Index): // the later rounds have compared the same copy
+		return false, producer != nil && !producer.WasAccusedSince(ref.Index) && !st.NeedsWitness(ref.Maker)
 	case !st.Digests.HasVoted(ref.Maker, ref.Index):
 		return producer != nil && st.Digests.Accepts(ref.Maker, ref.Index) && !st.NeedsWitness(ref.Maker), false
 	}
 	sched.TrackSince(&c.votedAt, hasLeader, now) // nobody can vote without a leader
 	patient := c.votedAt.IsZero() || now.Sub(c.votedAt) < digestWait
 	return patient && st.AwaitsDigests(ref.Index), !st.Digests.Rejects(ref.Maker, ref.Index) && !st.NeedsWitness(ref.Maker)
+}
+
+// IsSettled reports whether a copy that has waited so long need not expect further votes for a digest, which may be nil.
+func IsSettled(c *divergence.Committed, st *grouplog.State, waited time.Duration) bool {
+	return c == nil || waited >= digestWait || !st.AwaitsDigests(c.Index)
 }
 
 // Describe returns nil unless live copies disagree, or the adopted snapshot is disputed. A dispute outlasts the

@@ -10,7 +10,7 @@ import (
 
 // Encode returns the vote's log record.
 func (v Vote) Encode() *grouppb.DigestVote {
-	return &grouppb.DigestVote{Session: v.Session, Index: v.Index, Sum: v.Sum[:], Discounted: v.Discounted}
+	return &grouppb.DigestVote{Session: v.Session, Index: v.Index, Sum: v.Sum[:], Discounted: v.Discounted, Commits: v.Commits}
 }
 
 // DecodeVote reverses Vote.Encode.
@@ -18,7 +18,7 @@ func DecodeVote(m *grouppb.DigestVote) (Vote, error) {
 	if len(m.Sum) != len(Sum{}) {
 		return Vote{}, fmt.Errorf("digest of %d bytes", len(m.Sum))
 	}
-	return Vote{Session: m.Session, Index: m.Index, Sum: Sum(m.Sum), Discounted: m.Discounted}, nil
+	return Vote{Session: m.Session, Index: m.Index, Sum: Sum(m.Sum), Discounted: m.Discounted, Commits: m.Commits}, nil
 }
 
 // Encode returns the same message for equal tallies, and nil for a nil one.

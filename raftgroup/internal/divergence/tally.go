@@ -25,7 +25,11 @@ type Vote struct {
 	Index      uint64
 	Sum        Sum
 	Discounted bool
+	Commits    uint64 // at Index. A tally does not keep it, and a vote without it binds no replay: see Ledger
 }
+
+// IsVoid reports whether v is no vote, but voids the rounds up to its index.
+func (v Vote) IsVoid() bool { return v.Session == 0 }
 
 // Suspect describes a copy that disagrees with others.
 type Suspect struct {
@@ -135,8 +139,12 @@ func (t *Tally) HasVoted(session, index uint64) bool {
 // Accepts reports whether a live session's vote would count. The session must be older than the request,
 // so that a copy cannot vote again under its next session.
 func (t *Tally) Accepts(session, index uint64) bool {
-	closed := t != nil && len(t.rounds) == Rounds && index < t.rounds[0].index
-	return session != 0 && session < index && !closed && !t.HasVoted(session, index)
+	return session != 0 && session < index && !t.IsClosed(index) && !t.HasVoted(session, index)
+}
+
+// IsClosed reports whether newer rounds have displaced the one at an index.
+func (t *Tally) IsClosed(index uint64) bool {
+	return t != nil && len(t.rounds) == Rounds && index < t.rounds[0].index
 }
 
 // Add counts a vote, if it is accepted. live says which sessions have not ended.
@@ -144,7 +152,7 @@ func (t *Tally) Add(v Vote, live func(session uint64) bool) bool {
 	if !live(v.Session) || !t.Accepts(v.Session, v.Index) {
 		return false
 	}
-	v.Discounted = v.Discounted || t.IsOutvoted(v.Session)
+	v.Discounted, v.Commits = v.Discounted || t.IsOutvoted(v.Session), 0
 	r := t.insert(v)
 	if len(r.support) == 1 && len(t.suspects) == 0 && !v.Discounted {
 		return true // all agree

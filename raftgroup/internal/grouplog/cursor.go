@@ -66,16 +66,17 @@ const (
 // Delivery is what one entry hands out. Unless the cursor lends them, the payloads belong to the
 // receiver; the slice that holds them does until the cursor moves on.
 type Delivery struct {
-	Kind     DeliveryKind
-	First    uint64
-	Payloads [][]byte
-	batch    Batch  // which they stood in
-	from     uint64 // the first number of it that counted
-	Base     []byte
-	request  SnapshotRequest
-	Invited  uint64         // see Outcome
-	Sessions []SessionEvent // of an entry of any kind
-	Epoch    bool           // the epoch of the cursor's state begins here
+	Kind        DeliveryKind
+	First       uint64
+	Payloads    [][]byte
+	batch       Batch  // which they stood in
+	from        uint64 // the first number of it that counted
+	Base        []byte
+	request     SnapshotRequest
+	Invited     uint64         // see Outcome
+	OnlyDigests bool           // see Outcome
+	Sessions    []SessionEvent // of an entry of any kind
+	Epoch       bool           // the epoch of the cursor's state begins here
 }
 
 // Proposer is the session that proposed the payloads.
@@ -210,7 +211,7 @@ func (c *Cursor) interpret(o Outcome, lend bool) Delivery {
 			c.lastRequest = o.Index
 			return Delivery{Kind: DeliverMake, request: *c.State.Request}
 		}
-		return Delivery{Invited: o.Invited}
+		return Delivery{Invited: o.Invited, OnlyDigests: o.OnlyDigests}
 	}
 	return Delivery{}
 }

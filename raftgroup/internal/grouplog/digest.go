@@ -19,7 +19,7 @@ func (s *State) applyDigest(m *grouppb.DigestVote, o *Outcome) error {
 	if s.Digests == nil {
 		s.Digests = &divergence.Tally{}
 	}
-	o.Session, o.OK = v.Session, s.Digests.Add(v, s.IsLive)
+	o.Session, o.Vote, o.OK = v.Session, &v, s.Digests.Add(v, s.IsLive)
 	return nil
 }
 

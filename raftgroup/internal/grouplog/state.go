@@ -91,6 +91,9 @@ type Outcome struct {
 
 	Refusal *grouppb.SnapshotRefusal // the refusal that a request carries, or nil
 	Invited uint64                   // the live session that may produce a snapshot here, although none is requested
+
+	OnlyDigests bool             // that invitation only announces a round of digests
+	Vote        *divergence.Vote // nil unless the entry has one
 }
 
 // NewState is the state before the first entry. It shares members, which nobody
@@ -269,7 +272,7 @@ func (s *State) applyBase(m *grouppb.Base, o *Outcome) {
 func (s *State) applyRequest(m *grouppb.SnapshotRequest, o *Outcome) {
 	o.Session, o.Required, o.Refusal = m.Session, m.Required, m.Refusal
 	if s.IsLive(m.Invited) && !s.Deleted {
-		o.Invited = m.Invited
+		o.Invited, o.OnlyDigests = m.Invited, m.OnlyDigests
 	}
 	if o.OK = s.IsLive(m.Session) && !s.Deleted; o.OK {
 		s.Request = &SnapshotRequest{Index: o.Index, commits: s.Commits, bytes: s.bytes, Session: m.Session, Attempt: m.Attempt, clock: s.Clock}

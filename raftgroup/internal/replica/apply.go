@@ -82,6 +82,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 	case grouplog.KindSnapshotRequest:
 		isNew := o.Index > g.rn.startCommit
 		g.sessions.onInvited(o, g.now)
+		g.sessions.onRound(g, o)
 		g.store.refusals.Requested(g.state, o, g.now)
 		if g.carryOut(g.snaps.Requested(g.snapshotFacts(), o, isNew)); o.OK && isNew {
 			g.reclaim.onRequest(g, o.Session)
@@ -92,6 +93,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		}
 	case grouplog.KindDigest:
 		g.store.dispute.Follow(g.state)
+		g.sessions.onDigest(g, o)
 	case grouplog.KindReplicaIntent, grouplog.KindIntentAbandon:
 		g.records.resolveRecord(o)
 	case grouplog.KindDeleted:
@@ -100,6 +102,7 @@ func (g *Replica) onApplied(o *grouplog.Outcome) {
 		}
 		g.records.resolveRecord(o)
 	case grouplog.KindRebuilt:
+		g.sessions.onDigest(g, o)
 		g.onRebuilt(o)
 	case grouplog.KindOptions:
 		g.statusDirty = true

@@ -16,7 +16,7 @@
 //   - history: conflicting logs. quarantine.go acts for it.
 //   - storagehealth: what a failure or a full disk still allows. shortage.go feeds it.
 //   - keyholder: key checks and rotation. sessions_keys.go acts for it.
-//   - digestvote: divergence detection.
+//   - digestvote: divergence detection. sessions_digest.go acts for it.
 //   - relay: one copy of each entry for a distant site. relay.go sends for it.
 //   - appendflow: backlogs and large probes. leader_backlog.go rebuilds the appends.
 //   - logfetch: reads of the log outside the step. logreads.go connects it, and selftest.go checks that Raft allows it.

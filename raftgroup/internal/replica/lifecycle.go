@@ -194,6 +194,7 @@ func (g *Replica) unlist() {
 	g.refuseWaiting()
 	g.host.Watch.Wake(g)
 	g.host.graces.Set(g, time.Time{})
+	g.host.digestRounds.Set(g, time.Time{})
 	g.host.placementRetries.Set(g, time.Time{})
 	g.host.longLogs.replicas.Set(g, time.Time{})
 	g.host.extendedLogs.replicas.Set(g, time.Time{})

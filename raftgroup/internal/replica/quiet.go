@@ -280,6 +280,7 @@ func (q *quietness) fallQuiet(g *Replica, early bool) {
 		return
 	}
 	g.host.graces.Set(g, offer.until)
+	g.sessions.setRoundAlarm(g)
 	g.host.placementRetries.Set(g, g.leader.rebalancer.NextRetry(offer.made))
 	q.quiet, g.statusDirty = true, true
 	g.leader.pace.awaitNextWrite()

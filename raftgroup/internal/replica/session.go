@@ -33,6 +33,7 @@ type Session struct {
 	level            levelRequest
 	keys             *keyholder.Holder
 	voter            digestvote.Voter
+	digests          sessionDigests
 	refused          bool // the structure had no room for its session
 	started          bool
 	finished         bool
@@ -79,6 +80,9 @@ func (s *Session) requeue(host Registry) {
 // isIdle reports whether a subscription waits for nothing from its group.
 func (s *Session) isIdle(st *grouplog.State) bool {
 	if s.prop.Unsettled() > 0 || s.nonce != ([16]byte{}) || s.hasLostLease() || len(s.voter.Pending(s.port.Digests(), s.prop.Session, st)) > 0 {
+		return false
+	}
+	if s.awaitsTick() {
 		return false
 	}
 	proposals, sealed := s.port.Inbox()

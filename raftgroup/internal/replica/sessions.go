@@ -102,6 +102,7 @@ func (ss *sessions) resumeSubscription(g *Replica, sub *Session) {
 		return
 	}
 	ss.checkKeys(g, sub)
+	sub.expectDigest(g)
 	if s := sub.prop.Session; s != 0 {
 		// It came from a replica that was removed; the session is the group's. The
 		// log from which this replica starts may have shown it its opening.
@@ -209,6 +210,7 @@ func (ss *sessions) sessionOpened(g *Replica, sub *Session, session uint64) {
 	}
 	sub.port.OpenSession(g.host.Leases, g.key, session, sub.firstAsked)
 	ss.bySession[session] = sub
+	sub.expectDigest(g)
 	if err := sub.port.CheckSession(session, g.state.BaseSet); err != nil {
 		ss.evictOne(g, sub, err)
 		return
@@ -339,7 +341,7 @@ func (ss *sessions) tickSessions(g *Replica) {
 		}
 		ss.openSession(g, sub)
 		sub.expireLostLease(g)
-		sub.voteDigests(g)
+		sub.tickDigests(g)
 		sub.refuseSnapshot(g)
 		sub.claimKind(g)
 		if sub.baseReady && !g.state.BaseSet && sub.keys.MayProposeData(g.state) && g.health.MayProposeBase(len(sub.base), maxBatchBytes) && sub.prop.Session != 0 && sub.basing.IsDue(g.now.Add(-grouplog.TransferTime(len(sub.base))), openRetry) {
@@ -360,7 +362,7 @@ func (ss *sessions) tickSessions(g *Replica) {
 // checkDrained lets an unsubscribed subscription finish. All that it waits for is settled,
 // so its last commit is at or before the apply cursor.
 func (ss *sessions) checkDrained(g *Replica, sub *Session) {
-	if sub.finished || !sub.port.IsDrained() || ss.keepsAsMaker(g, sub) {
+	if sub.finished || !sub.port.IsDrained() || ss.keepsAsMaker(g, sub) || sub.awaitsLastRound(g) {
 		return
 	}
 	sub.finished = true

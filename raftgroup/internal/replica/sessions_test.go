@@ -20,7 +20,7 @@ func TestAttachAfterTheEnd(t *testing.T) {
 	t.Parallel()
 	h := bareRuntime(hostenv.Config{Clock: fixture.FixedClock{}})
 	sub := NewSession(h.Env, noOwner{}, api.SubscriptionConfig{})
-	g := &Replica{host: h}
+	g := &Replica{host: h, store: &groupStorage{}}
 	m := subscription.NewManual(sub.Subscription)
 	m.Leave()
 	m.Poll() // ends it
@@ -37,7 +37,7 @@ func TestSnapshotFromBeforeTheSession(t *testing.T) {
 	t.Parallel()
 	h := bareRuntime(hostenv.Config{})
 	h.Node = fixture.NodeN(1)
-	g := &Replica{host: h, log: slog.New(slog.DiscardHandler), state: fixture.NewTestState(), now: fixture.T0}
+	g := &Replica{host: h, log: slog.New(slog.DiscardHandler), state: fixture.NewTestState(), now: fixture.T0, store: &groupStorage{}}
 	g.restoreActiveState()
 	sub := NewSession(h.Env, noOwner{}, api.SubscriptionConfig{})
 	sub.prop.Opened(200, fixture.T0)
@@ -66,7 +66,7 @@ func TestNoSessionBesideTheOneGivenUp(t *testing.T) {
 	t.Parallel()
 	h, asks := bareRuntime(hostenv.Config{}), errors.New("a session is asked for")
 	h.Random = iotest.ErrReader(asks)
-	g := &Replica{host: h, log: slog.New(slog.DiscardHandler), state: fixture.NewTestState(), now: fixture.T0, rn: &raftNode{}}
+	g := &Replica{host: h, log: slog.New(slog.DiscardHandler), state: fixture.NewTestState(), now: fixture.T0, rn: &raftNode{}, store: &groupStorage{}}
 	g.restoreActiveState()
 	sub := NewSession(h.Env, noOwner{}, api.SubscriptionConfig{})
 	sub.abandonedSession = 7

@@ -10,7 +10,6 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/raftgroup/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/digestvote"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 )
@@ -93,7 +92,7 @@ func (b *statusBoard) describeState(g *Replica, st *api.GroupStatus) {
 	st.Snapshot, st.Sessions, st.Joint = g.snaps.Held(), len(g.state.Sessions.Live), grouplog.IsJoint(g.state.Conf)
 	st.Bytes, st.FeatureLevel = g.state.StoredBytes(), uint32(g.state.Level)
 	st.SnapshotError, st.Uncompacted = g.snaps.FetchError(), g.store.refusals.WhyUncompacted(g.state, g.localRefusal())
-	st.Divergence, st.Keys = digestvote.Describe(g.state, &g.store.dispute), g.state.KeyStatus()
+	st.Divergence, st.Keys = g.sessions.describeDivergence(g), g.state.KeyStatus()
 	st.EndedSessions = len(g.state.Sessions.Tombstones)
 	st.Orphaned = g.state.Sessions.HasOlder(g.host.Node, g.host.CurrentIncarnation())
 	switch before := g.status.Load(); {

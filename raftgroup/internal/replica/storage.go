@@ -57,8 +57,9 @@ type groupStorage struct {
 	laggards laggards
 	refusals snapkeeper.Refusals
 
-	// dispute outlasts a quiesced period too. Owned by the group's step.
+	// These outlast a quiesced period too. Owned by the group's step.
 	dispute grouplog.Dispute
+	digests digestLog
 }
 
 func (s *groupStorage) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {

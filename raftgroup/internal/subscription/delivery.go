@@ -100,6 +100,12 @@ func (d *deliverer) advance() step {
 	}
 	d.cursor.Session, d.cursor.ConsumerHolds = dl.session.Load(), dl.holdsState.Load()
 	d.applyShare()
+	if dl.machine != nil && dl.machine.checkReplay() {
+		if dl.leaving() {
+			return d.end()
+		}
+		return stepWait
+	}
 	e, ok, err := d.cursor.Next(d.reader(), d.group.Applied())
 	switch {
 	case errors.Is(err, wal.ErrCompacted):

@@ -136,6 +136,9 @@ func (p Port) IsProducing() bool {
 	return p.s.obstacles.capturing.Load() || p.IsWriting()
 }
 
+// IsCapturing reports whether the subscriber is computing a digest, or is capturing a snapshot.
+func (p Port) IsCapturing() bool { return p.s.obstacles.capturing.Load() }
+
 // IsWriting reports whether a state machine's snapshot is being written.
 func (p Port) IsWriting() bool { return p.s.machine != nil && p.s.machine.writing.Load() }
 

@@ -77,6 +77,9 @@ func (l *link) explainUnloaded(err error) error {
 	if cause := l.obstacles.failedLoad.Load(); cause != nil {
 		return fmt.Errorf("%w; the snapshot does not load: %w", err, *cause)
 	}
+	if l.obstacles.doubted.Load() {
+		return fmt.Errorf("%w; the replay differs from a digest in the log, and only a quorum can tell whether a newer one follows", err)
+	}
 	return err
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
 	"github.com/copycat-replication/copycat/raftgroup/api"
-	"github.com/copycat-replication/copycat/raftgroup/internal/divergence"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/position"
 )
@@ -42,7 +41,8 @@ type machine struct {
 	batch   batch // of a handle or a BatchApplier
 	size    stateSize
 	resume  resumption
-	digests atomic.Pointer[[]divergence.Vote]
+	digests digests
+	replay  replayCheck
 }
 
 // provide is the provider of a subscription with a state machine: it is asked
@@ -161,6 +161,10 @@ func (m *machine) caughtUp(d *deliverer) {
 			index-- // a read whose index covers the deletion must fail, when delivery ends
 		}
 		m.advance(index, nil, nil)
+		if session := m.session.Load(); session != 0 && index >= session && !m.torn {
+			m.probeDigest(d.cursor.State)
+			m.noteReplayEnded()
+		}
 	}
 }
 

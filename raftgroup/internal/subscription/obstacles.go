@@ -22,6 +22,7 @@ type obstacles struct {
 	abstainedAt  atomic.Uint64 // index of the last request at which an incomplete copy withheld its digest
 	capturing    atomic.Bool   // the program is busy with the position of a snapshot, apart from machine.writing
 
+	doubted        atomic.Bool           // the replay differs from a digest that may not be the newest
 	incomplete     atomic.Pointer[error] // what the copy has dropped
 	failedRestores atomic.Int32          // calls of Restore since the last one that succeeded
 	failedLoad     atomic.Pointer[error] // the error of the last of those calls

@@ -25,7 +25,7 @@ func (ps *Proposals) countEnqueued() uint64 {
 	return ps.enqueued
 }
 
-// AwaitSettled waits until the changes that were sent before the call are committed or reported.
+// AwaitSettled waits until the changes that were sent before the call are committed or reported, and a digest covers them.
 // It returns earlier if ctx ends, or if the subscription is known to have no quorum.
 func (s *Subscription) AwaitSettled(ctx context.Context) {
 	ctx, stop := s.QuorumContext(quorum.Require(ctx))
@@ -35,7 +35,10 @@ func (s *Subscription) AwaitSettled(ctx context.Context) {
 	sent := ps.countEnqueued()
 	for range pace.Backoff(ctx, firstPoll, lastPoll) {
 		if ps.settled.Load() >= sent {
-			return
+			break
 		}
+	}
+	if g := s.source(); g != nil && ctx.Err() == nil && s.BeginLastRound() {
+		g.AwaitLastRound(ctx, s)
 	}
 }

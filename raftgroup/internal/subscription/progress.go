@@ -88,17 +88,21 @@ func (m *machine) enter(at *grouplog.State, e *grouplog.Delivery, session uint64
 		m.beginEntry(at, e)
 	}
 	isRequest := at.Request != nil && at.Request.Index == at.Index
-	if (isRequest || e.Invited != 0) && !m.resume.covers(at.Index, position.CallLast) {
+	isAhead := m.resume.covers(at.Index+1, position.CallTimer) // its database has later entries
+	if (isRequest || e.Invited != 0) && !isAhead {
 		m.obstacles.capturing.Store(true)
 		defer m.obstacles.capturing.Store(false)
-		m.savePosition(at)
-		m.takeDigest(at, session)
+		if !m.resume.covers(at.Index, position.CallLast) {
+			m.savePosition(at)
+		}
+		m.takeRound(at, session, e.OnlyDigests && e.Invited != session)
 	}
 }
 
 // jumped notes that the machine has the state of a snapshot.
 func (m *machine) jumped(at *grouplog.State) {
 	m.reach(at)
+	m.replay.noteLoaded(at)
 	m.savePosition(at)
 	m.skipped(at.Position(m.cluster, position.CallLast))
 }

@@ -58,6 +58,8 @@ type Source interface {
 	OfferBase(s *Subscription, data []byte) bool
 	// Detach takes a subscription off the replica. The channel is closed when no step uses its Port any more.
 	Detach(s *Subscription) <-chan struct{}
+	// AwaitLastRound waits until a digest covers the changes of a subscription, none can, or ctx ends.
+	AwaitLastRound(ctx context.Context, s *Subscription)
 	// AwaitClosed waits until the log has the end of a session, the replica cannot commit it, or ctx ends.
 	AwaitClosed(ctx context.Context, session uint64)
 }

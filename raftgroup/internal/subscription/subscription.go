@@ -75,6 +75,7 @@ func (s *Subscription) addMachine() {
 	m, l := new(machineParts), &s.link
 	m.machine = machine{link: l, proposals: &s.proposals, progress: progress{link: l}, cluster: s.env.Cluster(), extensions: extensionsOf(s.cfg.Machine)}
 	m.progress.ctx, m.progress.cancel = context.WithCancel(s.env.Ctx)
+	m.initDigests()
 	m.progress.noResults = m.handle != nil
 	m.calls, _ = s.cfg.Progress.(api.CallObserver)
 	m.reads = Reads{link: l, progress: &m.progress, hasTimers: m.timers != nil}
