@@ -206,6 +206,7 @@ func (r *runner) scenario(ctx context.Context, o *options, s *scenario, stdout i
 	for _, p := range cases {
 		seconds, warmup := o.lengths(s, &p)
 		k, err := r.measure(ctx, &p, o.systems, seconds, warmup, c.Rounds)
+		err = cmp.Or(err, ctx.Err()) // an interruption makes builds and runs fail, which is no result
 		if err != nil && r.journal != nil {
 			err = fmt.Errorf("%w; continue with -resume", err)
 		}

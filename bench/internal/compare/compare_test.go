@@ -4,6 +4,7 @@ package compare
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -188,6 +189,30 @@ func TestBuildFails(t *testing.T) {
 		}
 	}
 	if _, err := build(t.Context(), root, t.TempDir(), "etcd", Platform{}); err == nil || !strings.Contains(err.Error(), "x/absent") {
+		t.Errorf("error %v", err)
+	}
+}
+
+// An interruption during the builds leaves every system broken, so that no run notices it.
+func TestInterruptedScenarioKeepsItsTable(t *testing.T) {
+	t.Parallel()
+	o, _, done := parse([]string{"-scenario", "headline", "-dir", t.TempDir()}, io.Discard)
+	if done {
+		t.Fatal("the command line is refused")
+	}
+	r := &runner{stderr: io.Discard, broken: map[string]string{}}
+	for _, p := range chosen(o, &o.scenarios[0]) {
+		for _, e := range p.among(o.systems) {
+			r.broken[e.system] = "signal: interrupt"
+		}
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err := r.scenario(ctx, o, &o.scenarios[0], io.Discard, func(report.Comparison) error {
+		t.Error("the table is replaced")
+		return nil
+	})
+	if !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v", err)
 	}
 }
