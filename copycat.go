@@ -281,7 +281,8 @@ type CopyCat interface {
 	//     delivered again.
 	//  3. It waits up to five seconds for what the ready-made structures have promised to finish in the background, such
 	//     as an Ack whose context had ended.
-	//  4. It gives pending changes up to two seconds to commit, unless their structure has no quorum.
+	//  4. It gives pending changes up to two seconds to commit, unless their structure has no quorum. Within that time, a
+	//     Digester that has written also commits its digest.
 	//  5. It refuses new calls of [Call], and closes the sharded stores. It waits up to two seconds for those stores and
 	//     for running call handlers.
 	//  6. It expires the sessions that have a TTL, so that their locks pass on. It waits up to two seconds for that to commit.
@@ -294,8 +295,9 @@ type CopyCat interface {
 	//   - If a structure would lose its quorum with this node, because other voters are down or stop too, Shutdown has
 	//     just enough votes moved to nodes that stay. It waits up to Config.VoteMoveTimeout for that, beside its other
 	//     waits. If several nodes stop together, it also waits that long for a crashed node whose return would save a
-	//     quorum. If a structure loses its quorum anyway, the log names it, and you must keep the node's disk. An
-	//     ordinary restart moves no votes.
+	//     quorum. If a structure loses its quorum anyway, the log names it, and you must keep the node's disk. A node
+	//     that stays then still gets a copy. An ordinary restart moves no votes. A move that makes a structure depend on
+	//     one data center waits ten seconds, in case the whole cluster is stopping.
 	//   - If a snapshot is due and no other node has a subscriber, Shutdown lets a subscriber here produce it, so that a
 	//     program that runs only briefly does not replay a longer log at each start. It waits up to two seconds if other
 	//     nodes run, and gives up on a subscriber that takes no change for a second.

@@ -59,6 +59,7 @@ type TypedMachine[S, C, R any] struct {
 	//
 	// The default hashes the data that JSON stores, without time zones and fields that are zero or empty. It ignores
 	// an integer that a type's own method replaces with a name, because that may be an ID that differs between processes.
+	// It is also equal for some different values of a type with its own methods, such as the big.Rat values 2/3 and 3/2.
 	// There is no default with DiscardUnknown, or with a StateCodec other than JSONCodec.
 	Digest func(state *S) []byte
 	// DiscardUnknown lets snapshots erase the data that this version of the program does not know. Set it to remove
