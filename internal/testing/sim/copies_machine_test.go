@@ -78,6 +78,9 @@ func (c *stateCopy) ApplyCommit(commit api.Commit, changes [][]byte) []any {
 func (c *stateCopy) OnSession(api.Commit, api.SessionChange) { c.state.Sessions++ }
 
 func (c *stateCopy) StateDigest() []byte {
+	if c.taint != 0 {
+		c.w.wrongDigests++
+	}
 	digest, err := binary.Append(binary.BigEndian.AppendUint64(nil, c.taint), binary.BigEndian, c.state)
 	c.w.s.must(err)
 	return digest

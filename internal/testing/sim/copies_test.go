@@ -47,14 +47,15 @@ type copiesWorkload struct {
 	programs  map[*node]*copyProgram
 	databases map[*node][]copyRecord
 
-	proposed   []time.Time // value v at index v-1
-	applied    []appliedChange
-	reads      []porcupine.Operation
-	token      copyRecord // what some program has read last, and its Position afterwards
-	taints     uint64
-	checked    uint64 // index of the newest snapshot that was inspected
-	allPresent bool   // every copy answers in time
-	idle       bool   // nobody proposes
+	proposed     []time.Time // value v at index v-1
+	applied      []appliedChange
+	reads        []porcupine.Operation
+	token        copyRecord // what some program has read last, and its Position afterwards
+	taints       uint64
+	wrongDigests int    // that wrong copies have computed
+	checked      uint64 // index of the newest snapshot that was inspected
+	allPresent   bool   // every copy answers in time
+	idle         bool   // nobody proposes
 }
 
 // copyProgram is one subscription with a writer, a reader and a listener.
@@ -177,6 +178,8 @@ func (p *copyProgram) poll() {
 		e, diverged := errors.AsType[*api.DivergenceError](err)
 		outvoted := diverged && e.Own && !slices.Contains(e.Tied, p.n.id.String())
 		switch {
+		case diverged && e.Replayed && p.w.wrongDigests > 0 && !p.w.allPresent: // only wrong copies may have voted
+			p.w.seen["replays that differ"]++
 		case errors.Is(err, raftgroup.ErrForeignPosition), diverged && p.w.taints == 0, outvoted && p.taint == 0:
 			p.w.failf("node %d was wrongly told: %w", p.n.number, err)
 		case outvoted && !p.outvoted:
