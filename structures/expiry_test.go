@@ -156,7 +156,7 @@ func TestKeptLeasesShareCommits(t *testing.T) {
 				services = append(services, register(t, m, ttl+time.Duration(len(services))*time.Millisecond))
 				time.Sleep(ttl / 3 / time.Duration(leases))
 			}
-			time.Sleep(ttl)
+			time.Sleep(3 * ttl) // which also puts the count between two rounds of digests
 			before := m.Position().Index()
 			time.Sleep(2 * ttl)
 			return m.Position().Index() - before
