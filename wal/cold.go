@@ -28,7 +28,8 @@ type ColdStore interface {
 	// order: as many as follow each other without a gap, fewer when they
 	// exceed maxBytes, none if lo is missing. The caller owns them.
 	Get(group, lo, hi, maxBytes uint64) ([][]byte, error)
-	// Delete removes all records from one key up to another (exclusive).
+	// Delete removes all records from one key up to another (exclusive). An Erasure relies on
+	// it, except in the log's own Badger.
 	Delete(from, to ColdKey) error
 	// Sync makes durable what Put and Delete have done.
 	Sync() error

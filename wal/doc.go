@@ -25,8 +25,11 @@
 // entries never go cold, since they may still be overwritten. Most entries are compacted
 // away before any of this.
 //
+// Compacted entries stay in the files until their space is needed. Erase has Reclaim remove them at once.
+//
 // Log only declares the API. Its state belongs to the queue, the index (index.go, group.go, cache.go),
-// the writer (flush.go, admit.go, roll.go, carry.go), the reclaimer (reclaim.go, moving.go, trash.go, pace.go),
+// the writer (flush.go, admit.go, roll.go, carry.go), the reclaimer (reclaim.go, moving.go, trash.go, pace.go,
+// erase.go, erasecold.go),
 // the cold tier (cold.go, readcold.go), the spare files (spare.go), the size of segments (growth.go) and the free space (space.go).
 //
 // # Files

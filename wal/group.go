@@ -23,6 +23,7 @@ type group struct {
 	base    uint64 // segment with the newest frame that alone tells all but the entries
 	suspect *Suspect
 	cache   entryCache
+	erasure groupErasure // written under index.mu alone
 
 	outlines []Outline // from recovery until TakeOutlines
 
@@ -249,6 +250,7 @@ func (x *index) forgetLocked(g *group) {
 	x.cache.drop(g, g.cache.last()+1)
 	x.rebaseLocked(g, nil)
 	g.places, g.chunks = nil, nil
+	x.removals++
 	delete(x.groups, g.number)
 	delete(x.suspects, g.number)
 	delete(x.refused, g.number)

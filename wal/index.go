@@ -20,6 +20,8 @@ type index struct {
 	order     []*segment // by number; the last one is the active one, if there is any
 	trash     []coldRange
 	lost      map[uint64][]span // by group: see Faults
+	removals  uint64            // of groups
+	known     knownGroups
 	cache     cache
 	failure   error // wraps ErrFailed; never cleared
 	closed    bool

@@ -27,6 +27,7 @@ type Log struct {
 	index     index
 	cold      coldTier
 	spares    sparePool
+	erasures  erasures
 	writer    writer
 	reclaimer reclaimer
 
@@ -56,8 +57,11 @@ func newLog(o Options) *Log {
 	}
 	l.cold = coldTier{env: e, index: &l.index, store: o.Cold}
 	l.spares = sparePool{env: e, mu: &l.writer.mu}
+	l.erasures = erasures{env: e, index: &l.index}
 	l.writer = writer{env: e, queue: &l.queue, space: &l.space, index: &l.index, spares: &l.spares}
-	l.reclaimer = reclaimer{env: e, queue: &l.queue, space: &l.space, index: &l.index, cold: &l.cold, spares: &l.spares, writer: &l.writer}
+	l.reclaimer = reclaimer{
+		env: e, queue: &l.queue, space: &l.space, index: &l.index, cold: &l.cold, spares: &l.spares, erasures: &l.erasures, writer: &l.writer,
+	}
 	return l
 }
 

@@ -88,6 +88,9 @@ func (l *Log) start(expected Expectation) error {
 	}
 	l.damages = r.damages
 	l.reclaimer.planSweep(r.epoch > 0)
+	if len(numbers) == 0 {
+		l.erasures.beginClean()
+	}
 	l.writer.mu.Lock()
 	defer l.writer.mu.Unlock()
 	l.space.check()

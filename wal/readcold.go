@@ -74,7 +74,7 @@ func (x *index) coldFault(number, index uint64, reason string, cause error) erro
 // VerifyCold reads all that the manifest of a group says the cold store has,
 // and checks it: a *DamageError names the first entry that is lost, and the
 // first of its chunk if every record is good but they are not the ones that
-// were put there.
+// were put there. It skips a chunk whose first entries were erased.
 func (l *Log) VerifyCold(number uint64) error {
 	l.index.mu.RLock()
 	g, err := l.index.groupLocked(number)

@@ -34,12 +34,13 @@ const (
 // reclaimer frees the oldest segment, and deletes from the cold store what no manifest names.
 type reclaimer struct {
 	*env
-	queue  *queue
-	space  *space
-	index  *index
-	cold   *coldTier
-	spares *sparePool
-	writer *writer
+	queue    *queue
+	space    *space
+	index    *index
+	cold     *coldTier
+	spares   *sparePool
+	erasures *erasures
+	writer   *writer
 
 	mu iolock.Mutex // held during a step
 	// unswept is the key from which on the store may hold what no manifest names, and an earlier life
@@ -57,6 +58,8 @@ type reclaimer struct {
 // Flush; calls for it wait for each other. Errors: ErrFailed, ErrClosed,
 // ErrDiskFull (no room for the cold store), a *DamageError (the disk does not
 // give what should move: its segment stays for now), or those of the cold store.
+//
+// The steps of a pending [Erasure] come first. Their errors go to its Poll.
 //
 // An entry that is rotten, or that the disk goes on refusing when the segments hold too much, keeps no segment
 // from being freed, since those behind it could not be freed either: a lost
@@ -77,10 +80,13 @@ func (r *reclaimer) reclaim(patient bool) (more bool, err error) {
 	if n := len(r.index.order); err == nil && n > 1 {
 		victim = r.index.order[0]
 	}
-	dead, low := victim != nil && victim.live == 0 && victim.bases == 0, r.space.low.Load()
+	dead, low := victim != nil && victim.isDead(), r.space.low.Load()
 	r.index.mu.RUnlock()
 	if err != nil {
 		return false, err
+	}
+	if r.erase() {
+		return true, nil
 	}
 	if dead {
 		if low {
@@ -223,7 +229,7 @@ func (r *reclaimer) removeSegment(s *segment) error {
 	}
 	name := path.Join(r.dir, s.name)
 	kept := s.damaged || s.keep
-	spare := !kept && r.wantsSpare(s)
+	spare := !kept && !r.erasures.isFencedOff(s) && r.wantsSpare(s)
 	s.freeing.Store(true)
 	var err error
 	switch {

@@ -43,6 +43,9 @@ type segment struct {
 	uncached bool // recovery has read it past the page cache, and so do later reads
 }
 
+// isDead reports whether no group needs the segment. The caller holds index.mu.
+func (s *segment) isDead() bool { return s.live == 0 && s.bases == 0 }
+
 func (s *segment) acquire() { s.refs.Add(1) }
 
 // release closes the file when the last user has gone.

@@ -160,13 +160,13 @@ const maxColdCompacted = 64 << 20
 // mayCompactCold reports whether Badger is to give back the room of what was deleted: when that is more
 // than what is left, which is little. Else the next deletion sees to it, or Badger when more is written.
 func (r *reclaimer) mayCompactCold(store ownStore, keep uint64) (bool, error) {
-	const perEntry, tableBytes = 64, 2 << 20 // Badger's key and head; its smallest tables
+	const perEntry = 64 // Badger's key and head
 	entries, bytes := r.index.coldSize()
 	live := bytes + perEntry*entries
 	if live > maxColdCompacted || store.tableBytes() <= 2*live+coldMemtable {
 		return false, nil
 	}
-	if r.coldRoom(keep+live) != nil || spareForCold(int(live/tableBytes)) != nil {
+	if r.coldRoom(keep+live) != nil || spareForCold(int(live/smallestTable)) != nil {
 		return false, nil
 	}
 	return store.holdsAtMost(live) // and not what a manifest has given up meanwhile, too
@@ -177,6 +177,7 @@ func (r *reclaimer) mayCompactCold(store ownStore, keep uint64) (bool, error) {
 // that goes of which the segments tell.
 func (r *reclaimer) planSweep(loss bool) {
 	if loss {
+		r.index.noteLoss()
 		return
 	}
 	if r.index.trash = nil; r.opts.NoSweep {
