@@ -33,7 +33,7 @@
 //   - Removal and recovery: host_offline.go, host_parked.go, host_deletion.go, host_vacate.go, host_stopped.go,
 //     host_setaside.go, host_supersede.go, superseded.go, rebuild.go, host_rebuild.go, snapshot_audit.go.
 //   - Backup and restore: host_export.go, host_import.go, host_readlog.go. Copies outside a group: mirror.go.
-//   - A snapshot on request, or at a stop: host_takesnapshot.go, host_lastsnapshot.go.
+//   - A snapshot on request, or at a stop: host_takesnapshot.go, host_erasure.go, host_lastsnapshot.go.
 //   - Pending changes before a stop: host_proposals.go.
 //   - Keeping quorums through a stop: host_exit.go, host_rollcall.go.
 //   - Waiting for state machines after a stop: host_machines.go.

@@ -29,6 +29,7 @@ type Host struct {
 	balancer  balancer
 	stopped   stoppedReplicas
 	spares    spares
+	erasures  formerErasures
 	exiting   atomic.Bool // see BeginExit
 
 	mu          sync.Mutex // guards what follows

@@ -17,7 +17,8 @@ import (
 // TakeSnapshot is copycat.TakeSnapshot for one Raft group. It needs no replica on this node.
 //
 // The snapshot must cover so many commits, or all before the call if that is 0. With dropOlder, the replicas also drop
-// the snapshots and the log before it. locate is called when no replica has answered. It returns nodes that may have
+// the snapshots and the log before it, and erase that log from their WAL.
+// locate is called when no replica has answered. It returns nodes that may have
 // one, or an error that ends the call. progress is told what the call begins to wait for. Once a replica has answered,
 // the group and the commits to cover are returned even with an error.
 func (h *Host) TakeSnapshot(
@@ -59,8 +60,10 @@ func (srv rpcServer) serveTakeSnapshot(ctx context.Context, request []byte) (_ w
 	}
 	if req.DropThrough != 0 && errors.Is(err, api.ErrUnknownGroup) {
 		group := id.Group{Structure: s, Incarnation: id.Incarnation{Birth: req.Birth, Recovery: req.Recovery}}
-		refusal := srv.host.dropLeftovers(group, req.DropThrough)
-		return &grouppb.TakeSnapshotResponse{Dropped: refusal == "", Refusal: refusal}, nil
+		if refusal := srv.host.dropLeftovers(group, req.DropThrough); refusal != "" {
+			return &grouppb.TakeSnapshotResponse{Refusal: refusal}, nil
+		}
+		return srv.host.eraseFormerReplicas(dropCall{group, req.DropThrough}), nil
 	}
 	if err != nil {
 		return nil, err

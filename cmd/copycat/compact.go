@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	remainingCopies = "in earlier backups, in the archive, in WAL files until they are reused, and on nodes that are down until they return"
+	remainingCopies = "in earlier backups, in the archive, and on nodes that are down until they return and you compact again"
 	// maxDownShown bounds the nodes in the text, because many pods may have stopped.
 	maxDownShown = 10
 )

@@ -95,7 +95,7 @@ func TestCompactCommandNamesNodesThatAreDown(t *testing.T) {
 		noError(c, c.Start(stopped))
 		openMap(c, c.Node(stopped), "m")
 		c.Stop(stopped)
-		c.expect(0, "nodes that are down until they return\ndown now: lisbon", "compact", "m", "-yes")
+		c.expect(0, "nodes that are down until they return and you compact again\ndown now: lisbon", "compact", "m", "-yes")
 		c.expect(0, `"down_nodes":["lisbon"]`, "compact", "m", "-yes", "-json")
 	})
 }

@@ -10,20 +10,20 @@ import (
 
 // Compact erases the values that were deleted or overwritten, or that expired, up to and including a revision. It
 // drops the history through that revision, has every replica store a snapshot, and then has every replica drop its
-// older snapshots and log. After a nil result, no new backup and no new replica has those values.
+// older snapshots and log. After a nil result, no file of a replica, no new backup and no new replica has those values.
 //
 // [Map.ViewAt] before the revision and a watch from the revision or earlier fail with [ErrCompacted]. So that
 // current watchers go on, one that was created before the call can still read the dropped events for 5 s.
 // Revision 0 and a revision beyond the map's are structures.ErrInvalid.
 //
-// Copies remain in earlier backups and views, in the archive, and in each node's WAL files until it reuses them. They
-// also remain on a node that is down or cut off and is no longer a member, until it returns. That includes a
-// NonVoting node after its Shutdown, whose replica Compact removes from the map.
+// Copies remain in earlier backups and views, in the archive, and in corrupt files that a node has quarantined. They
+// also remain on a node that is no longer a member and is down, cut off or unable to write, until it recovers and
+// Compact is called again. That includes a NonVoting node after its Shutdown, whose replica Compact removes from the map.
 //
 // The error copycat.ErrReplicaAway names the other nodes that keep their copies, for example members that are down.
 // The other errors are those of a write and of copycat.TakeSnapshot. It is safe to repeat the call after any of them.
-// A call costs a snapshot of the whole map. A repetition with the same revision uses that snapshot again, if it is
-// made on the same handle or the map has not changed.
+// A call costs a snapshot of the whole map, and each replica's node copies the live entries of all structures in its
+// WAL. A repetition with the same revision reuses that work, if it is made on the same handle or the map has not changed.
 func (m *Map[T]) Compact(ctx context.Context, revision uint64) error {
 	if err := m.trimThrough(ctx, revision); err != nil {
 		return err

@@ -10,8 +10,10 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
+	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // pod is the NonVoting node of withPod.
@@ -99,6 +101,35 @@ func TestCompactErasesAParkedReplica(t *testing.T) {
 		equal(s, s.hasSecretInAFile(pod), true)
 		check(s, s.m.Compact(s.Context(), s.deletion))
 		same(s, s.files(pod), nil)
+		same(s, s.FilesWith(pod, secret), nil)
+	})
+}
+
+// The node no longer knows that it had the map. If it cannot write, the call succeeds without it.
+func TestCompactErasesTheWALOfAFormerReplica(t *testing.T) {
+	withPod(t, func(s tenants) {
+		ctx := s.Context()
+		check(s, errorOf(open[string](s, s.Node(pod)).Put(ctx, "acme", secret)))
+		s.Stop(pod)
+		check(s, s.m.Compact(ctx, modelrig.Must(s.m.Delete(ctx, "acme"))(s).Revision))
+		check(s, s.Start(pod))
+		time.Sleep(time.Minute)
+		s.SetDiskFault(pod, func(op memfs.Op, name string, _, _ int64) error {
+			if op == memfs.OpCreate && strings.Contains(name, ".seg") {
+				return vfs.ErrNoSpace
+			}
+			return nil
+		})
+		check(s, s.m.Compact(ctx, s.deletion))
+		same(s, s.files(pod), nil)
+		equal(s, len(s.FilesWith(pod, secret)) > 0, true)
+
+		s.SetDiskFault(pod, nil)
+		s.Stop(pod)
+		check(s, s.Start(pod))
+		check(s, virtual.AwaitPeers(ctx, s.Node(0), 4))
+		check(s, s.m.Compact(ctx, s.deletion))
+		same(s, s.FilesWith(pod, secret), nil)
 	})
 }
 

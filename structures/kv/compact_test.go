@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -73,6 +74,9 @@ func (s tenants) copiesOn(node int) (places []string) {
 	if strings.Contains(strings.Join(s.snapshots(node, s.Config(node).CopyCatDataDir), ""), secret) {
 		places = append(places, "snapshot")
 	}
+	if slices.ContainsFunc(s.FilesWith(node, secret), func(name string) bool { return path.Ext(name) != ".snap" }) {
+		places = append(places, "WAL")
+	}
 	ctx, target := s.Operator(s.Context(), node)
 	at := modelrig.Must(nodestatus.Locate.Call(ctx, target, *s.id))(s)
 	for after := uint64(0); ; after++ {
@@ -97,7 +101,7 @@ func TestCompactErasesADeletedValue(t *testing.T) {
 	withTenants(t, func(s tenants) {
 		ctx := s.Context()
 		equal(s, bytes.Contains(s.backup().Bytes(), []byte(secret)), true)
-		same(s, s.copiesOn(2), []string{"snapshot", "log"})
+		same(s, s.copiesOn(2), []string{"snapshot", "WAL", "log"})
 		check(s, errorOf(s.m.Put(ctx, "later", "1")))
 		check(s, s.m.Compact(ctx, s.deletion))
 		for node := range 3 {
@@ -236,5 +240,22 @@ func TestCompactBesideAFullDisk(t *testing.T) {
 		s.FreeDisk(2)
 		check(s, s.m.Compact(s.Context(), s.deletion))
 		same(s, s.copiesOn(2), nil)
+	})
+}
+
+func TestCompactErasesBelowTheReserve(t *testing.T) {
+	long.Medium(t)
+	withTenants(t, func(s tenants) {
+		for node := range 3 {
+			s.FillDisk(node, 100<<20)
+		}
+		time.Sleep(10 * time.Second)
+		wantError(s, s.Node(0).Status().Storage, copycat.ErrDiskFull)
+		ctx, cancel := context.WithTimeout(s.Context(), time.Minute)
+		defer cancel()
+		check(s, s.m.Compact(ctx, s.deletion))
+		for node := range 3 {
+			same(s, s.copiesOn(node), nil)
+		}
 	})
 }

@@ -2,11 +2,15 @@ package sharded
 
 import (
 	"bytes"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/copycattest"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
@@ -48,4 +52,34 @@ func TestCompactErasesDeletedValuesWhileShardsAreAdded(t *testing.T) {
 			modelrig.Equal(t, hasHistory(head), false) // so a repetition commits nothing
 		}
 	}, WithShards(2))
+}
+
+func TestCompactErasesFromRealFiles(t *testing.T) {
+	long.Medium(t)
+	t.Parallel()
+	const keys, secret = 20, "ann@acme.example"
+	var dirs []string
+	c := serve(t, copycattest.StartCluster(t, 3, func(cfg *copycat.Config) { dirs = append(dirs, cfg.CopyCatDataDir) }), 3, WithShards(4))
+	filesWithSecret := func() (found []string) {
+		for _, dir := range dirs {
+			modelrig.Is(t, filepath.WalkDir(dir, func(name string, _ fs.DirEntry, _ error) error {
+				if content, err := os.ReadFile(name); err == nil && bytes.Contains(content, []byte(secret)) {
+					found = append(found, name)
+				}
+				return nil
+			}), nil)
+		}
+		return found
+	}
+	c.put(0, "other", "bob")
+	for i := range keys {
+		c.put(0, testKey(i), secret)
+		modelrig.Must(c.stores[0].Delete(c.ctx, testKey(i)))(t)
+	}
+	modelrig.Equal(t, len(filesWithSecret()) > 0, true)
+	modelrig.Is(t, c.stores[0].Compact(c.ctx), nil)
+	if found := filesWithSecret(); len(found) > 0 {
+		t.Errorf("the value is in %v", found)
+	}
+	modelrig.Equal(t, c.get(1, "other").Value, "bob")
 }

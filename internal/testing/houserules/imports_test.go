@@ -65,7 +65,7 @@ var allowed = map[string][]string{
 	"raftgroup/internal/snapkeeper":    {"../digestvote", "../grouplog", "../sched", "../snapfiles", "internal/grouppb", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/storagehealth": {"../grouplog", "../lazymap", "raftgroup/api", "wal"},
 	"raftgroup/internal/subscription":  {"../divergence", "../grouplog", "../hostenv", "../lazymap", "../lease", "../position", "../readdelay", "../wire", "internal/crypt/keys", "internal/fault/cause", "internal/fault", "internal/fault/ending", "internal/fault/quorum", "raftgroup/api", "snapshot", "wal"},
-	"raftgroup/internal/takesnapshot":  {"../hostenv", "../wire", "internal/fault", "internal/grouppb", "raftgroup/api"},
+	"raftgroup/internal/takesnapshot":  {"../hostenv", "../wire", "internal/fault", "internal/grouppb", "raftgroup/api", "wal"},
 	"raftgroup/internal/wire":          {"../grouplog", "internal/grouppb", "raftgroup/api", "snapshot"},
 	"raftgroup/internal/replica":       {"internal/crypt/...", "internal/fault", "internal/grouppb", "raftgroup/api", "raftgroup/internal/...", "snapshot", "wal"},
 	"raftgroup":                        {"internal/fault/ending", "internal/grouppb", "internal/placement", "raftgroup/...", "snapshot", "wal"},

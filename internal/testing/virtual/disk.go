@@ -1,7 +1,11 @@
 package virtual
 
 import (
+	"bytes"
 	"context"
+	"errors"
+	"io"
+	"math"
 	"path"
 	"strings"
 	"sync"
@@ -113,6 +117,36 @@ func (c *Cluster) disk(i int) *disk {
 
 // Disk returns a machine's file system, which a crash replaces. Use SetDiskFault in place of its SetFault.
 func (c *Cluster) Disk(i int) *memfs.FS { return c.disk(i).fs }
+
+// FilesWith lists the files of a machine's data directory that contain a text, and "cold" if its cold store does.
+func (c *Cluster) FilesWith(i int, text string) []string {
+	d := c.disk(i)
+	found := filesWith(d.fs.CrashClone(memfs.KeepAll), c.Config(i).CopyCatDataDir, []byte(text)) // a copy has no faults
+	for _, k := range d.cold.Keys() {
+		if records, err := d.cold.Get(k.Group, k.Index, k.Index+1, 1); err == nil && bytes.Contains(bytes.Join(records, nil), []byte(text)) {
+			return append(found, "cold")
+		}
+	}
+	return found
+}
+
+func filesWith(fs *memfs.FS, name string, text []byte) (found []string) {
+	if entries, err := fs.List(name); err == nil {
+		for _, entry := range entries {
+			found = append(found, filesWith(fs, path.Join(name, entry), text)...)
+		}
+		return found
+	}
+	file, err := fs.Open(name)
+	if err != nil {
+		return []string{err.Error()}
+	}
+	content, err := io.ReadAll(io.NewSectionReader(file, 0, math.MaxInt64))
+	if errors.Join(err, file.Close()) != nil || bytes.Contains(content, text) {
+		return []string{name}
+	}
+	return nil
+}
 
 // SetDiskFault has f decide on each operation of a disk, until the next crash. Nil removes it.
 func (c *Cluster) SetDiskFault(i int, f memfs.FaultFunc) { c.disk(i).fault.Store(&f) }

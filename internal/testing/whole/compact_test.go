@@ -5,15 +5,11 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"io"
-	"math"
-	"path"
 	"strings"
 	"testing"
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
-	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
 	"github.com/copycat-replication/copycat/structures/sharded"
@@ -87,7 +83,7 @@ func (e erasable) erase(c *client) {
 	}
 }
 
-// audit expects that one call erases a value from the snapshots of all running nodes, now that the archivers have stopped.
+// audit expects that one call erases a value from the disks of all running nodes, now that the archivers have stopped.
 func (e erasable) audit(c *client) {
 	const key = "audit"
 	secret := fmt.Sprintf("secret %d.", c.unique())
@@ -103,32 +99,10 @@ func (e erasable) audit(c *client) {
 		return none, compact(ctx)
 	})
 	for _, p := range c.c.Running() {
-		if file := snapshotWith(c.c.Disk(p.Index), c.c.Config(p.Index).CopyCatDataDir, secret); ok && file != "" {
-			c.violated("wrong erasure", "%s of %s has %q", file, p.Name, secret)
+		if files := c.c.FilesWith(p.Index, secret); ok && len(files) > 0 {
+			c.violated("wrong erasure", "%s has %q in %v", p.Name, secret, files)
 		}
 	}
-}
-
-// snapshotWith returns a snapshot file under a directory that contains a text, or "".
-func snapshotWith(disk *memfs.FS, name, text string) string {
-	entries, _ := disk.List(name) // a file has none
-	for _, entry := range entries {
-		if found := snapshotWith(disk, path.Join(name, entry), text); found != "" {
-			return found
-		}
-	}
-	if path.Ext(name) != ".snap" {
-		return ""
-	}
-	file, err := disk.Open(name)
-	if err != nil {
-		return "" // it was removed meanwhile
-	}
-	defer func() { _ = file.Close() }()
-	if content, _ := io.ReadAll(io.NewSectionReader(file, 0, math.MaxInt64)); bytes.Contains(content, []byte(text)) {
-		return name
-	}
-	return ""
 }
 
 func erasedMapWorkload(*world) (program, audit func(*client)) {

@@ -15,6 +15,7 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/keyholder"
 	"github.com/copycat-replication/copycat/raftgroup/internal/retention"
 	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
+	"github.com/copycat-replication/copycat/raftgroup/internal/takesnapshot"
 	"github.com/copycat-replication/copycat/snapshot"
 	"github.com/copycat-replication/copycat/wal"
 )
@@ -151,17 +152,24 @@ func (g *Replica) dropThrough(index uint64, mark func(index, first uint64) *wal.
 	return err == nil && first > index
 }
 
-// serveDrop answers a request with DropThrough. It returns nil only when the older files are removed, so it runs
-// outside the step.
-func (g *Replica) serveDrop(ctx context.Context, req *grouppb.TakeSnapshotRequest) error {
+// serveDrop answers a request with DropThrough. It confirms the drop only when no file has the older snapshots or log,
+// so it runs outside the step.
+func (g *Replica) serveDrop(ctx context.Context, req *grouppb.TakeSnapshotRequest) (*grouppb.TakeSnapshotResponse, error) {
 	through, err := Ask(ctx, g, dropQuery{req})
 	if err != nil {
 		if from := g.store.unarchived.Load(); from != 0 && from <= req.DropThrough && g.host.HurryArchive != nil {
 			g.host.HurryArchive(ctx, g.key)
 		}
-		return err
+		return nil, err
 	}
-	return g.host.Files.RemoveBefore(g.Dir(), through)
+	if err := g.host.Files.RemoveBefore(g.Dir(), through); err != nil {
+		return nil, err
+	}
+	erasure, err := g.host.Log.Erase(g.localID, through)
+	if err != nil {
+		return nil, err
+	}
+	return takesnapshot.AnswerDrop(erasure)
 }
 
 // dropQuery is answered with the index through which the log is gone. It spares no log for a replica that is joining

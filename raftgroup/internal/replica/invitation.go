@@ -32,7 +32,7 @@ var (
 // ServeTakeSnapshot answers a caller of TakeSnapshot. It runs outside the step.
 func (g *Replica) ServeTakeSnapshot(ctx context.Context, req *grouppb.TakeSnapshotRequest) (*grouppb.TakeSnapshotResponse, error) {
 	if req.DropThrough != 0 {
-		return &grouppb.TakeSnapshotResponse{Dropped: true}, g.serveDrop(ctx, req)
+		return g.serveDrop(ctx, req)
 	}
 	if req.Session == 0 {
 		if err := g.awaitCommitted(ctx); err != nil {

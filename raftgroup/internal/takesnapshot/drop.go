@@ -11,6 +11,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/grouppb"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/wire"
+	"github.com/copycat-replication/copycat/wal"
 )
 
 // A call with DropOlder asks every live node, because an outsider, which is no member, can have older copies too. It
@@ -19,8 +20,25 @@ import (
 // No member drops anything until every node holds the snapshot, needs none, or is given up. A replica that is joining
 // or catching up needs the older snapshot and the log until then, and repeated calls would make it begin anew forever.
 // Afterwards each join starts from the new snapshot, so the second pass finds all older copies on the nodes that answer.
+//
+// A node then erases the dropped log from its WAL. That can outlast any RPC, so the node reports its progress.
 
-var errLeftovers = errors.New("keeps older copies outside a replica")
+var (
+	errLeftovers = errors.New("keeps older copies outside a replica")
+	errErasing   = errors.New("has not finished erasing the older log from its WAL")
+)
+
+// AnswerDrop is the answer of a node that has dropped its older copies, and has requested their erasure from its WAL.
+func AnswerDrop(erasure *wal.Erasure) (*grouppb.TakeSnapshotResponse, error) {
+	switch done, steps, err := erasure.Poll(); {
+	case err != nil:
+		return nil, fmt.Errorf("erase the older log from the WAL: %w", err)
+	case done:
+		return &grouppb.TakeSnapshotResponse{Dropped: true}, nil
+	default:
+		return &grouppb.TakeSnapshotResponse{Erasing: steps + 1, Refusal: "it is erasing them from its WAL"}, nil
+	}
+}
 
 // prepareDrop returns the nodes to check, and what the call wants of them. It begins the second pass when that is due.
 func (t *taking) prepareDrop(view *grouppb.TakeSnapshotResponse) (nodes []id.Node, task string) {
@@ -43,11 +61,13 @@ func (t *taking) prepareDrop(view *grouppb.TakeSnapshotResponse) (nodes []id.Nod
 // probeOutsider is probe for a node that is no member. No replica depends on its copies, so it drops them in either pass.
 func (t *taking) probeOutsider(ctx context.Context, node id.Node, fetch *grouppb.SnapshotRef) probe {
 	p := probe{node: node}
-	switch err := t.askToDrop(ctx, node, fetch.Index); {
+	switch err := t.askToDrop(ctx, node, fetch.Index, &p.erasing); {
 	case err == nil:
 		p.clean = true
 	case isUnanswered(err):
 		p.err = err
+	case errors.Is(err, errErasing):
+		p.keeps = err
 	case errors.Is(err, errLeftovers):
 		p.keeps, p.err = err, t.askToFetch(ctx, node, fetch, &p.fetch) // the answer shows a joiner's progress
 	default: // it has a replica, or runs release 0.14
@@ -57,8 +77,8 @@ func (t *taking) probeOutsider(ctx context.Context, node id.Node, fetch *grouppb
 	return p
 }
 
-// askToDrop returns nil once a node has no snapshot before an index, and no log through it.
-func (t *taking) askToDrop(ctx context.Context, node id.Node, through uint64) error {
+// askToDrop returns nil once a node has no snapshot before an index, and no log through it. With errErasing, it sets progress.
+func (t *taking) askToDrop(ctx context.Context, node id.Node, through uint64, progress *uint64) error {
 	incarnation := t.goal.Group.Incarnation
 	req := &grouppb.TakeSnapshotRequest{
 		Structure: t.Structure[:], Birth: incarnation.Birth, Recovery: incarnation.Recovery, Commits: t.goal.Commits, DropThrough: through,
@@ -67,6 +87,9 @@ func (t *taking) askToDrop(ctx context.Context, node id.Node, through uint64) er
 	switch err := t.env.Ask(ctx, node, wire.MethodTakeSnapshot, req, &resp); {
 	case err != nil:
 		return fmt.Errorf("keeps older copies: %w", err)
+	case resp.Erasing != 0:
+		*progress = resp.Erasing
+		return errErasing
 	case resp.Refusal != "":
 		return fmt.Errorf("%w: %s", errLeftovers, resp.Refusal)
 	case !resp.Dropped:

@@ -42,6 +42,27 @@ func TestDropOlderWaitsForEveryLiveNode(t *testing.T) {
 	}
 }
 
+func TestDropOlderWaitsWhileAnErasureAdvances(t *testing.T) {
+	const s = time.Second
+	for name, test := range map[string]struct {
+		other member
+		takes time.Duration
+		want  error
+	}{
+		"a member":                 {member{erasesUntil: 100 * s, stepsUntil: never}, 100 * s, nil},
+		"a node without a replica": {member{erasesUntil: 100 * s, stepsUntil: never, joinsAt: never, isEmpty: true}, 100 * s, nil},
+		"a stalled erasure":        {member{erasesUntil: never, stepsUntil: 5 * s}, 5*s + fetchPatience, fault.ErrReplicaAway},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := &scriptedGroup{members: []member{{}, test.other}, drop: true}
+			err := g.take(t.Context())
+			if took := time.Since(g.began); !errors.Is(err, test.want) || took < test.takes || took > test.takes+s {
+				t.Errorf("%s: got %v after %v, want %v after %v", name, err, took, test.want, test.takes)
+			}
+		})
+	}
+}
+
 func TestDismissalWaitsForAnotherMembershipChange(t *testing.T) {
 	for busyUntil, want := range map[time.Duration]error{3 * time.Second: nil, never: fault.ErrReplicaAway} {
 		synctest.Test(t, func(t *testing.T) {

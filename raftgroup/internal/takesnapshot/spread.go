@@ -65,7 +65,7 @@ func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse,
 	if len(waiting) == 0 {
 		return true, t.explainLacking(view, all)
 	}
-	received, progressAt := map[id.Node]uint64{}, t.env.Clock.Now()
+	received, erased, progressAt := map[id.Node]uint64{}, map[id.Node]uint64{}, t.env.Clock.Now()
 	report := func() { t.enter(fmt.Sprintf("waiting for %d of %d %s", len(waiting), len(all), task)) }
 	report()
 	for range t.env.Backoff(ctx, firstPause, maxPause) {
@@ -76,6 +76,9 @@ func (t *taking) spread(ctx context.Context, view *grouppb.TakeSnapshotResponse,
 		for _, p := range probes {
 			if t.isDone(p) || p.err == nil && p.fetch.Received != received[p.node] {
 				received[p.node], progressAt = p.fetch.Received, now
+			}
+			if p.erasing != 0 && p.erasing != erased[p.node] {
+				erased[p.node], progressAt = p.erasing, now
 			}
 			if p.fetch.Pending || p.keeps != nil {
 				limit = fetchPatience
@@ -125,6 +128,8 @@ type probe struct {
 	err   error
 	keeps error // why it has not dropped its older copies
 	clean bool  // it is no member, and has no older copies
+
+	erasing uint64 // the progress of its WAL's erasure; 0: none is in flight
 }
 
 func (t *taking) isDone(p probe) bool { return p.clean || t.covers(p.held) && p.keeps == nil }
@@ -194,7 +199,7 @@ func (t *taking) probe(ctx context.Context, node id.Node, fetch *grouppb.Snapsho
 	case !t.covers(p.held):
 		p.err = t.askToFetch(ctx, node, fetch, &p.fetch)
 	case t.dropping:
-		p.keeps = t.askToDrop(ctx, node, fetch.Index)
+		p.keeps = t.askToDrop(ctx, node, fetch.Index, &p.erasing)
 	}
 	return p
 }

@@ -35,6 +35,8 @@ type member struct {
 	dead          bool          // likewise, and gossip knows that
 	joinsAt       time.Duration // it is no member before
 	dropsAt       time.Duration // its older log is in use until then
+	erasesUntil   time.Duration // it then erases its WAL
+	stepsUntil    time.Duration // and makes progress with that
 	ignoresDrop   bool          // it answers without a confirmation
 	seedsUntil    time.Duration // until then it has no replica, and fetches an older snapshot
 	isEmpty       bool          // it has no replica, and no files
@@ -93,7 +95,7 @@ func (g *scriptedGroup) Call(ctx context.Context, to id.Node, method uint16, req
 	case m.isOld:
 		return fail(wire.ErrRefused)
 	case m.isEmpty:
-		body = &grouppb.TakeSnapshotResponse{Dropped: true}
+		body = m.answerDrop(elapsed)
 	case elapsed < m.seedsUntil:
 		body = &grouppb.TakeSnapshotResponse{Refusal: "it is joining"}
 	case method == wire.MethodEntries:
@@ -115,9 +117,16 @@ func (g *scriptedGroup) Call(ctx context.Context, to id.Node, method uint16, req
 		if elapsed < m.dropsAt || held == nil {
 			return fail(api.ErrBusy)
 		}
-		body = &grouppb.TakeSnapshotResponse{Dropped: true}
+		body = m.answerDrop(elapsed)
 	}
 	return grouplog.Marshal(&grouppb.Answer{Body: grouplog.Marshal(body)}), nil
+}
+
+func (m member) answerDrop(elapsed time.Duration) *grouppb.TakeSnapshotResponse {
+	if elapsed < m.erasesUntil {
+		return &grouppb.TakeSnapshotResponse{Erasing: 1 + uint64(min(elapsed, m.stepsUntil)), Refusal: "it is erasing"}
+	}
+	return &grouppb.TakeSnapshotResponse{Dropped: true}
 }
 
 func (g *scriptedGroup) describe(held *grouppb.SnapshotRef) *grouppb.TakeSnapshotResponse {

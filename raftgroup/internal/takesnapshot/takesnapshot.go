@@ -27,6 +27,7 @@
 //
 // In step 3, the caller gives up on a node that is down, or that has not answered for 10 s. It gives up on the others
 // when none has received a byte of any snapshot for 10 s, or for 30 s if one is about to fetch or to drop.
+// A step of a WAL's erasure counts like a received byte.
 package takesnapshot
 
 import (
