@@ -30,7 +30,7 @@ func (s *store) applyAll(changes []change, apply applyFunc) error {
 	}
 	for _, c := range changes {
 		if c.outcome != nil {
-			callAll(c.outcome.onCommit)
+			callAll(c.outcome.afterCommit)
 		}
 	}
 	return b.unknown

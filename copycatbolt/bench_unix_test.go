@@ -61,7 +61,7 @@ func benchmarkCalls(b *testing.B, keys int) {
 	defer cc.Shutdown()
 	ctx, path, exported := b.Context(), benchFile(b, keys), tempPath(b)
 	open := func() (*DB[int, int], error) {
-		return Open(ctx, cc, testName, path, rewrite, WithImport())
+		return Open(ctx, cc, testName, path, rewrite, WithImport(), WithVersion(1<<32))
 	}
 	db, err := open()
 	check(b, err)
@@ -69,11 +69,17 @@ func benchmarkCalls(b *testing.B, keys int) {
 	key := func() int { return calls * 7919 % keys }
 	each := func(_, _ []byte) error { return nil }
 	scan := func(tx *Tx) error { return tx.Bucket(itemsBucket).ForEach(each) }
+	update := func(tx *Tx) error {
+		_, err := rewrite(tx, key(), copycat.Commit{})
+		return err
+	}
 	for _, c := range []struct {
 		name string
 		call func() error
 	}{
+		{"Update", func() error { return db.Update(ctx, update) }},
 		{"Propose", func() error { _, err := db.Propose(ctx, key()); return err }},
+		{"Migrate", func() error { return db.Migrate(ctx, uint64(calls), update) }},
 		{"Read", func() error {
 			return db.Read(ctx, copycat.LocalRead, func(tx *Tx) error { tx.Bucket(itemsBucket).Get(benchKey(key())); return nil })
 		}},
@@ -84,6 +90,8 @@ func benchmarkCalls(b *testing.B, keys int) {
 		{"scan in View", func() error {
 			return db.View(ctx, copycat.LocalRead, func(tx *bolt.Tx) error { return tx.Bucket(itemsBucket).ForEach(each) })
 		}},
+		{"scan in Update", func() error { return db.Update(ctx, func(tx *Tx) error { return errors.Join(scan(tx), update(tx)) }) }},
+		{"digest", func() error { newMachine(db.replica, db.Position(), nil).storedDigest(); return nil }},
 		{"Verify", func() error { return db.Verify(ctx) }},
 		{"Export", func() error { return errors.Join(db.Export(ctx, copycat.LocalRead, exported), os.Remove(exported)) }},
 		{"Compact", func() error { return db.Compact(ctx) }},

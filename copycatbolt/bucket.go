@@ -12,15 +12,16 @@ type Bucket struct {
 	// Raise it for keys that are mostly appended. It affects only the size of the file.
 	FillPercent float64
 
-	tx   *Tx
-	node *node
+	tx    *Tx
+	node  *node
+	spans []span // that the transaction has read, while it is recording
 }
 
 // Tx returns the bucket's transaction.
 func (b *Bucket) Tx() *Tx { return b.tx }
 
 // Writable reports whether the transaction can write.
-func (b *Bucket) Writable() bool { return b.tx.writable }
+func (b *Bucket) Writable() bool { return b.tx.Writable() }
 
 func (b *Bucket) isReadable() bool { return b.tx.checkOpen() == nil && !b.node.isDeleted() }
 
@@ -28,7 +29,7 @@ func (b *Bucket) checkWritable() error {
 	if err := b.tx.checkOpen(); err != nil {
 		return err
 	}
-	if !b.tx.writable {
+	if !b.tx.Writable() {
 		return bolterrors.ErrTxNotWritable
 	}
 	if b.node.isDeleted() {
@@ -43,13 +44,57 @@ func (b *Bucket) write(w write) error {
 		return err
 	}
 	if fill := b.FillPercent; fill > 0 && fill != bolt.DefaultFillPercent && fill != b.node.fill {
-		if err := b.node.perform(write{operation: opSetFill, number: uint64(min(fill, 1) * fillScale)}); err != nil {
+		if err := b.perform(write{operation: opSetFill, number: uint64(min(fill, 1) * fillScale)}); err != nil {
 			return err
 		}
 		b.node.fill = fill
 	}
 	w.key, w.value = b.tx.arena.clone(w.key), b.tx.arena.clone(w.value)
-	return b.node.perform(w)
+	return b.perform(w)
+}
+
+func (b *Bucket) perform(w write) error {
+	err := b.node.perform(w)
+	if b.tx.mode != recording {
+		return err
+	}
+	// A put or a deletion that succeeds has told nothing, unless the key becomes a bucket. Then the copies reject it.
+	if isBlind := err == nil && (w.operation == opPut || w.operation == opDelete); !isBlind {
+		b.noteKey(w.key)
+	}
+	if err == nil {
+		b.tx.writes = append(b.tx.writes, bucketWrite{b.node.path, w})
+	}
+	return err
+}
+
+// isRecorded reports whether reads of the bucket matter to an update. They do not if the update has created the bucket.
+func (b *Bucket) isRecorded() bool { return b.tx.mode == recording && b.node.stored != nil }
+
+// noteSpan keeps the span's bytes.
+func (b *Bucket) noteSpan(s span) {
+	if b.isRecorded() {
+		b.spans = appendSpan(b.spans, s)
+	}
+}
+
+func (b *Bucket) noteKey(key []byte) {
+	if b.isRecorded() && len(key) > 0 {
+		b.noteSpan(spanOf(b.tx.arena.clone(key)))
+	}
+}
+
+// noteAll notes the bucket's sequence and keys, and those of all nested buckets.
+func (b *Bucket) noteAll() {
+	if b == nil || b.tx.mode != recording {
+		return
+	}
+	b.noteSpan(span{first: []byte(sequenceKey), isOpen: true})
+	for e := range b.node.entriesFrom(nil) {
+		if e.isBucket() {
+			b.Bucket(e.key).noteAll()
+		}
+	}
 }
 
 // Get returns the value of a key, or nil if the key does not exist or is a nested bucket. An empty value is not nil.
@@ -57,6 +102,7 @@ func (b *Bucket) Get(key []byte) []byte {
 	if !b.isReadable() || len(key) == 0 {
 		return nil
 	}
+	b.noteKey(key)
 	return b.tx.lend(b.node.lookup(key).value)
 }
 
@@ -73,9 +119,10 @@ func (b *Bucket) Bucket(name []byte) *Bucket {
 	if !b.isReadable() || len(name) == 0 {
 		return nil
 	}
-	if !b.tx.writable { // the overlay need not remember it
+	if !b.tx.Writable() { // the overlay need not remember it
 		return b.tx.handleOf(b.node.openStored(name))
 	}
+	b.noteKey(name)
 	return b.tx.handleOf(b.node.child(name))
 }
 
@@ -113,6 +160,8 @@ func (b *Bucket) MoveBucket(name []byte, dst *Bucket) error {
 	if dst.tx != b.tx {
 		return bolterrors.ErrDifferentDB
 	}
+	b.Bucket(name).noteAll() // later reads of the copy are not noted
+	dst.noteKey(name)
 	return b.write(write{operation: opMoveBucket, key: name, value: []byte(dst.node.path)})
 }
 
@@ -121,6 +170,7 @@ func (b *Bucket) Sequence() uint64 {
 	if !b.isReadable() {
 		return 0
 	}
+	b.noteSpan(spanOf([]byte(sequenceKey)))
 	return b.node.sequence
 }
 

@@ -18,9 +18,9 @@ type change struct {
 
 // outcome is what a change has done.
 type outcome struct {
-	result    any      // a *R of the Apply function
-	rejection error    // if it is set, the change has no effect
-	onCommit  []func() // to call once the file has the change
+	result      any      // a *R of the Apply function
+	rejection   error    // if it is set, the change has no effect
+	afterCommit []func() // to call once the file has the change
 }
 
 // resultOf returns the zero value if the Apply function was not called.
@@ -41,7 +41,7 @@ func decodeAndApply[C, R any](codec changeCodec[C], apply Apply[C, R]) applyFunc
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrUnknownChange, err)
 		}
-		tx, result := newTx(o, true), new(R)
+		tx, result := newTx(o, applying), new(R)
 		defer tx.end()
 		err = tx.runRecovering(func(tx *Tx) (err error) {
 			*result, err = apply(tx, decoded, c)
@@ -49,7 +49,7 @@ func decodeAndApply[C, R any](codec changeCodec[C], apply Apply[C, R]) applyFunc
 		})
 		switch {
 		case err == nil:
-			return &outcome{result: result, onCommit: tx.onCommit}, nil
+			return &outcome{result: result, afterCommit: tx.onCommit}, nil
 		case o.hasMetCorruption() || errors.Is(err, ErrUnknownChange):
 			return nil, err
 		}

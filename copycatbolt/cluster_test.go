@@ -186,8 +186,10 @@ func TestBacklogTakesOneTransaction(t *testing.T) {
 		writer, path := mustOpen(t, c.Node(0), tempPath(t)), tempPath(t)
 		db := mustOpen(t, c.Node(0), path)
 		propose(t, db, "a", "")
-		before := transactionOf(t, db)
-		check(t, db.Close(t.Context()))
+		check(t, db.Close(t.Context())) // its last round of digests stores a position
+		closed := loneMachine(t, path).store
+		_, before := inspectFile(t, closed)
+		check(t, closed.close(t.Context()))
 		for range 20 {
 			propose(t, writer, "a", "1")
 		}
@@ -302,20 +304,22 @@ func TestRestartInsideAnEntry(t *testing.T) {
 	copycattest.Simulate(t, 1, func(t *testing.T, c *copycattest.Simulation) {
 		path := tempPath(t)
 		writer := mustOpen(t, c.Node(0), tempPath(t))
+		var last copycat.Position
 		older := openWith(t, c.Node(0), path, func(tx *Tx, o op, c copycat.Commit) (opResult, error) {
-			if o.Key == "new" {
+			if sharesAnEntry := c.Position == last; sharesAnEntry {
 				return opResult{}, ErrUnknownChange
 			}
+			last = c.Position
 			return applyOp(tx, o, c)
 		})
 		propose(t, writer, "first", "1")
-		for _, key := range append(slices.Repeat([]string{"old"}, 10), "new", "new") { // most share an entry
-			data, err := writer.codec.encode(op{Key: key, Value: "1"})
+		for range 12 { // most share an entry
+			data, err := writer.codec.encode(op{Key: "later", Value: "1"})
 			check(t, errors.Join(err, writer.replica.subscription.Load().Send(t.Context(), data)))
 		}
 		await(t, "a stop inside an entry", func() bool { return errors.Is(older.replica.store.read(isAtWholeEntry), errInsideEntry) })
 		check(t, older.Close(t.Context()))
-		wantContent(t, "items#13{first=1 new=11 old=1111111111}", writer, mustOpen(t, c.Node(0), path))
+		wantContent(t, "items#13{first=1 later=111111111111}", writer, mustOpen(t, c.Node(0), path))
 	})
 }
 
@@ -337,6 +341,25 @@ func TestDivergedCopyIsFoundAndRepaired(t *testing.T) {
 
 		check(t, errors.Join(buggy.Close(t.Context()), os.Remove(path)))
 		wantContent(t, "items#1{a=1}", mustOpen(t, c.Node(2), path))
+	})
+}
+
+// The next version expects a bucket that its migration has not yet created.
+func TestPanicInOneVersionIsFoundAsDivergence(t *testing.T) {
+	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
+		old, path := openWith(t, c.Node(0), tempPath(t), putKey), tempPath(t)
+		openWith(t, c.Node(1), tempPath(t), putKey)
+		canary := openWith(t, c.Node(2), path, func(tx *Tx, key string, c copycat.Commit) (int, error) {
+			_, err := putKey(tx, key, c)
+			return 0, errors.Join(err, tx.Bucket([]byte("index")).Put([]byte(key), nil))
+		})
+		mustPropose(t, old, "confirmed")
+		contentOf(t, canary, copycat.Linearizable)
+		check(t, canary.Close(t.Context()))
+		rolledBack := openWith(t, c.Node(2), path, putKey)
+		await(t, "the condition", func() bool { return hasCondition(c.Node(2), copycat.ConditionDiverged) })
+		check(t, errors.Join(rolledBack.Close(t.Context()), os.Remove(path)))
+		wantContent(t, "items#0{confirmed=v}", openWith(t, c.Node(2), path, putKey))
 	})
 }
 

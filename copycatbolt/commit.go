@@ -22,6 +22,9 @@ func (f *file) update(changed *keySet, fill func(*overlay, *meta) error) error {
 		if err := fill(o, m); err != nil {
 			return err
 		}
+		if err := o.flushVersion(); err != nil {
+			return err
+		}
 		flusher := flusher{sum: *m.Digest, changed: changed}
 		if err := flusher.flush(o.root, o.root.stored); err != nil {
 			return err

@@ -157,11 +157,11 @@ func (c *compaction) copyMeta(next *file) error {
 		if err != nil {
 			return err
 		}
-		return next.update(nil, func(_ *overlay, m *meta) error {
+		return next.update(nil, func(o *overlay, m *meta) error {
 			if *m.Digest != *current.Digest {
 				return errWrongDigest
 			}
-			*m = *current
+			*m, o.knownVersion = *current, new(storedVersion(tx.Cursor().Bucket()))
 			return nil
 		})
 	})

@@ -64,14 +64,14 @@ func (c *Cursor) seek(from start) entry {
 	if c.place, c.key = beforeKey, from.key; from.key == nil {
 		c.key = smallestKey
 	}
-	return c.arrive(c.walker.seek(from))
+	return c.arrive(from, c.walker.seek(from))
 }
 
-// move is step for the caller. A read-only scan has nothing to merge or copy, which would cost several times as much as bbolt's step.
+// move is step for the caller. A read-only scan has nothing to merge, note or copy, which would cost several times as much as bbolt's step.
 func (c *Cursor) move(d direction) (key, value []byte) {
 	w, tx := &c.walker, c.bucket.tx
 	continuesScan := w.direction == d && w.ahead.exists()
-	if isPlain := !tx.writable && tx.overlay != nil && continuesScan && w.node.path != topLevel; !isPlain {
+	if isPlain := tx.mode == reading && tx.overlay != nil && continuesScan && w.node.path != topLevel; !isPlain {
 		return c.lend(c.step(d))
 	}
 	tx.overlay.inFile++
@@ -88,15 +88,30 @@ func (c *Cursor) step(d direction) entry {
 		return entry{}
 	}
 	from := start{direction: d, key: c.key, inclusive: c.place == beforeKey && d == forward}
-	return c.arrive(c.walker.step(from))
+	return c.arrive(from, c.walker.step(from))
 }
 
 // arrive moves to the result of a search, if there is one.
-func (c *Cursor) arrive(found entry) entry {
+func (c *Cursor) arrive(from start, found entry) entry {
+	if c.bucket.isRecorded() {
+		c.bucket.noteSpan(searched(from, found))
+	}
 	if found.exists() {
 		c.place, c.key = atKey, found.key
 	}
 	return found
+}
+
+// searched returns the keys on which the result of a search depends.
+func searched(from start, found entry) span {
+	if from.direction == forward {
+		return span{first: from.key, last: found.key, isOpen: !found.exists()}
+	}
+	s := span{first: found.key, last: from.key, isOpen: from.key == nil}
+	if !found.exists() {
+		s.first = smallestKey
+	}
+	return s
 }
 
 func (c *Cursor) lend(e entry) (key, value []byte) {

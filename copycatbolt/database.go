@@ -16,6 +16,25 @@ type Database struct {
 	keeper  *copycat.Keeper[*copycat.Subscription]
 }
 
+// OpenDatabase opens or creates the file at path as a copy of the structure copycat.NamedID(name), and returns when it is current.
+// The first call in a cluster creates the structure. Under copycat.AllowStale, a stored copy needs no quorum.
+// cc may be a result of copycat.Encrypted or copycat.Existing. ctx bounds only this call.
+//
+// The Database subscribes again by itself after a failed disk write, a promotion, a recovery or an undo.
+// It writes its warnings to the node's logger. If any process calls [DB.Propose], all must use [Open] instead.
+//
+// OpenDatabase never erases data that the cluster has not had. It fails with copycat.ErrExistingData if the file has any bucket
+// and is no copy, unless WithImport applies, or if another program has written to a copy. It fails with copycat.ErrForeignPosition
+// for a copy of another structure or cluster. Other errors are ErrLocked, ErrCorrupt, ErrFormat, ErrUnknownChange, and
+// those of copycat.SubscribeWith. If ctx ends, the error also wraps the last failure that the call was retrying.
+func OpenDatabase(ctx context.Context, cc copycat.CopyCat, name, path string, opts ...Option) (*Database, error) {
+	db, err := openDatabase(ctx, cc, name, path, collect(opts), nil)
+	if err != nil {
+		return nil, fmt.Errorf("open %s as %q: %w", path, name, err)
+	}
+	return db, nil
+}
+
 func openDatabase(ctx context.Context, cc copycat.CopyCat, name, path string, o options, apply applyFunc) (*Database, error) {
 	if cc == nil || name == "" || path == "" {
 		return nil, fmt.Errorf("%w: a node, a name and a path are required", copycat.ErrInvalidOptions)
@@ -40,7 +59,7 @@ func (db *Database) Read(ctx context.Context, level copycat.ReadLevel, read func
 		return fmt.Errorf("%w: Read needs a function", copycat.ErrInvalidOptions)
 	}
 	return db.View(ctx, level, func(stored *bolt.Tx) error {
-		tx := newTx(newOverlay(stored), false)
+		tx := newTx(newOverlay(stored), reading)
 		defer tx.end()
 		return tx.run(read)
 	})
@@ -59,7 +78,7 @@ func (db *Database) View(ctx context.Context, level copycat.ReadLevel, read func
 	if err := db.await(ctx, level); err != nil {
 		return err
 	}
-	return db.replica.store.use(func(f *file) error { return f.View(read) })
+	return db.replica.store.view(read)
 }
 
 // await waits until the copy is as current as level requires.
@@ -70,6 +89,28 @@ func (db *Database) await(ctx context.Context, level copycat.ReadLevel) error {
 	return db.withSubscription(ctx, func(sub *copycat.Subscription) (mayRepeat bool, err error) {
 		return true, sub.Read(ctx, level)
 	})
+}
+
+// proposeEnvelope commits an envelope, in the session that it names.
+func (db *Database) proposeEnvelope(ctx context.Context, e envelope) (o *outcome, err error) {
+	err = db.withSubscription(ctx, func(sub *copycat.Subscription) (mayRepeat bool, err error) {
+		if err := sub.RequireFeatureLevel(ctx, envelopeLevel); err != nil {
+			return true, err
+		}
+		for {
+			session, err := sub.Session(ctx)
+			if err != nil {
+				return true, err
+			}
+			e.setSession(session.ID())
+			o, err = outcomeOf(sub.ProposeInSession(ctx, session.ID(), e))
+			neverCommits := errors.Is(err, copycat.ErrNeverCommitted) || errors.Is(err, copycat.ErrProposalExpired)
+			if !neverCommits || session.Err() == nil || ctx.Err() != nil {
+				return neverCommits, err
+			}
+		}
+	})
+	return o, err
 }
 
 // outcomeOf takes the results of copycat.Subscription.Propose.
@@ -103,7 +144,7 @@ func (db *Database) withSubscription(ctx context.Context, call func(*copycat.Sub
 	}
 }
 
-// Position covers every Propose and View that has returned here. To read your writes in another process, pass it
+// Position covers every write and read that has returned here. To read your writes in another process, pass it
 // to copycat.AtLeast there.
 func (db *Database) Position() copycat.Position { return db.replica.subscription.Load().Position() }
 

@@ -24,17 +24,7 @@ type DB[C, R any] struct {
 	codec changeCodec[C]
 }
 
-// Open opens or creates the file at path as a copy of the structure copycat.NamedID(name), and returns when it is current.
-// The first call in a cluster creates the structure. Under copycat.AllowStale, a stored copy needs no quorum.
-// cc may be a result of copycat.Encrypted or copycat.Existing. ctx bounds only this call.
-//
-// The DB subscribes again by itself after a failed disk write, a promotion, a recovery or an undo.
-// It writes its warnings to the node's logger.
-//
-// Open never erases data that the cluster has not had. It fails with copycat.ErrExistingData if the file has any bucket and is
-// no copy, unless WithImport applies, or if another program has written to a copy. It fails with copycat.ErrForeignPosition
-// for a copy of another structure or cluster. Other errors are ErrLocked, ErrCorrupt, ErrFormat, ErrUnknownChange, and
-// those of copycat.SubscribeWith. If ctx ends, the error also wraps the last failure that Open was retrying.
+// Open is [OpenDatabase] with an Apply function. The result has all methods of a Database too.
 func Open[C, R any](ctx context.Context, cc copycat.CopyCat, name, path string, apply Apply[C, R], opts ...Option) (*DB[C, R], error) {
 	db, err := open(ctx, cc, name, path, apply, opts)
 	if err != nil {
@@ -62,20 +52,33 @@ func open[C, R any](ctx context.Context, cc copycat.CopyCat, name, path string, 
 // Propose commits a change, waits until the local file has it, and returns what the Apply function has returned.
 // That function's error comes with ErrRejected.
 //
-// After copycat.ErrCodec the change was not proposed. The other errors are those of copycat.Subscription.Propose and
+// After copycat.ErrCodec and ErrOldVersion the change has no effect. The other errors are those of copycat.Subscription.Propose and
 // copycat.Keeper.Get. After copycat.ErrNoResult or copycat.ErrOutcomeUnknown, read before you repeat the change.
 func (db *DB[C, R]) Propose(ctx context.Context, change C) (result R, err error) {
 	data, err := db.codec.encode(change)
 	if err != nil {
 		return result, err
 	}
-	var o *outcome
-	err = db.withSubscription(ctx, func(sub *copycat.Subscription) (mayRepeat bool, err error) {
-		o, err = outcomeOf(sub.Propose(ctx, data))
-		return errors.Is(err, copycat.ErrNeverCommitted), err
-	})
+	o, err := db.propose(ctx, data)
 	if err != nil {
 		return result, err
 	}
 	return resultOf[R](o), o.rejection
+}
+
+func (db *Database) propose(ctx context.Context, data []byte) (o *outcome, err error) {
+	if err := db.replica.queue.awaitExclusive(ctx); err != nil {
+		return nil, fmt.Errorf("%w: wait for a migration or an update: %w", copycat.ErrNeverCommitted, err)
+	}
+	if err := db.checkLocalVersion(); err != nil {
+		return nil, err
+	}
+	if version := db.replica.options.version; version > 0 || hasEnvelopeMark(data) {
+		return db.proposeEnvelope(ctx, encodeChange(version, data))
+	}
+	err = db.withSubscription(ctx, func(sub *copycat.Subscription) (mayRepeat bool, err error) {
+		o, err = outcomeOf(sub.Propose(ctx, data))
+		return errors.Is(err, copycat.ErrNeverCommitted), err
+	})
+	return o, err
 }

@@ -1,17 +1,17 @@
 // Package copycatbolt replicates a bbolt database. Every process has the whole database in a file of its own.
-// You write one function that applies a change to a transaction:
 //
-//	db, err := copycatbolt.Open(ctx, cc, "journal", "journal.db",
-//		func(tx *copycatbolt.Tx, line string, _ copycat.Commit) (uint64, error) {
-//			lines, err := tx.CreateBucketIfNotExists([]byte("lines"))
-//			if err != nil {
-//				return 0, err
-//			}
-//			n, _ := lines.NextSequence()
-//			return n, lines.Put(binary.BigEndian.AppendUint64(nil, n), []byte(line))
-//		})
+//	db, err := copycatbolt.OpenDatabase(ctx, cc, "shop", "shop.db")
+//	...
+//	err = db.Update(ctx, func(tx *copycatbolt.Tx) error {
+//		stock, err := tx.CreateBucketIfNotExists([]byte("stock"))
+//		if err != nil {
+//			return err
+//		}
+//		return stock.Put([]byte("tea"), []byte("2"))
+//	})
 //
-// [DB.Propose] makes a change on all copies and returns that function's result. [Database.Read] reads the local copy.
+// [Database.Update] runs a function in this process, and replicates its effects. [Database.Read] reads the local copy.
+// For keys that many callers write at once, [Open] also takes an [Apply] function, which runs on every copy.
 // [WithImport] brings an existing database into the cluster. In the repository, docs/guide/bbolt.md is the manual.
 //
 // # How it works
@@ -21,6 +21,9 @@
 //
 // bbolt's own types show its pages, which differ between copies. So a [Tx] keeps its writes in memory, above a bbolt
 // transaction that has none, and hands them to bbolt just before the commit. A rejected change is undone in memory.
+//
+// Update runs its function on a read transaction. Its change has the writes, the ranges of keys that were read, and one hash
+// of their content. Each copy computes that hash again, and rejects the change if the hash differs.
 //
 // A snapshot lists the buckets, sequences, keys and values of a read transaction in order. It has no free pages and
 // does not depend on the page layout. Each write also updates a digest of the content, which is stored with the position.

@@ -11,6 +11,14 @@ var (
 	ErrPanicked = errors.New("the Apply function has panicked")
 )
 
+// ErrConflict means that the context of Update has ended while other transactions kept changing what it read.
+// The update has had no effect.
+var ErrConflict = errors.New("the transaction has conflicted with others")
+
+// ErrOldVersion means that the database was migrated to a later version than this program has: see [WithVersion].
+// The write has had no effect. Upgrade the program.
+var ErrOldVersion = errors.New("the program is older than the database, and must be upgraded to write")
+
 // ErrUnknownChange means that this version of the program cannot decode a committed change, or lacks one of its JSON fields
 // that is not null. An Apply function can return it too, for a kind of change that a newer version may know.
 // It is no rejection: the copy stops before that change, and continues once a version runs that knows it.

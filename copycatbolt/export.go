@@ -17,6 +17,8 @@ import (
 // Export writes the current content to a new file at path, as a plain bbolt database. Any program can open that file, and
 // [WithImport] can import it into another cluster. Writes and reads continue meanwhile.
 //
+// After a migration, the file has an empty MetaBucket whose sequence is the version.
+//
 // level says how current the content must be, as for View. The file appears only when it is complete, and has the mode 0600.
 // If path exists, the error is fs.ErrExist.
 func (db *Database) Export(ctx context.Context, level copycat.ReadLevel, path string) error {

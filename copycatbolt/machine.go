@@ -3,12 +3,13 @@ package copycatbolt
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 
-	"github.com/cespare/xxhash/v2"
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/copycat-replication/copycat"
@@ -37,6 +38,7 @@ type singleApplier interface {
 
 var _ interface {
 	copycat.Durable
+	copycat.DataOwner
 	copycat.BatchApplier
 	copycat.Digester
 	copycat.StateSizer
@@ -149,6 +151,7 @@ func (m *machine) restoreLocked(from io.Reader) error {
 	m.original.Store(nil)
 	m.superseded.Store(false)
 	m.loaded.Store(true)
+	m.queue.clear()
 	m.store.report(&keySet{all: true})
 	return m.store.syncDirectory()
 }
@@ -223,24 +226,37 @@ func metaOfWholeEntry(tx *bolt.Tx) (*meta, error) {
 	return stored, err
 }
 
-// StateDigest reads the whole database, because bbolt does not tell what a transaction has changed. Over time
-// that costs no more than the snapshots, whose frequency follows the bytes written.
+// StateDigest returns the stored digest and the version, and reads no content.
 func (m *machine) StateDigest() []byte {
-	if m.options.noDigest || !m.loaded.Load() {
+	if m.options.noDigest || !m.loaded.Load() || m.mayMeetScannedDigests() {
 		return nil
 	}
-	hash := xxhash.New()
+	return m.storedDigest()
+}
+
+func (m *machine) storedDigest() (sum []byte) {
 	err := m.store.read(func(tx *bolt.Tx) error {
-		if _, err := metaOfWholeEntry(tx); err != nil {
-			return err
+		stored, err := metaOfWholeEntry(tx)
+		if err == nil {
+			sum = binary.AppendUvarint(binary.BigEndian.AppendUint64(nil, uint64(*stored.Digest)), storedVersion(tx.Cursor().Bucket()))
 		}
-		return writeContent(hash, tx)
+		return err
 	})
 	if err != nil {
 		m.logger().Warn("the copy cannot be compared with the others", "cause", err)
-		return nil
 	}
-	return hash.Sum(nil)
+	return sum
+}
+
+// mayMeetScannedDigests reports whether a copy of release 0.15 may run, now or after a rollback. Its digest is a hash of
+// the snapshot, so equal copies would be reported as diverged.
+func (m *machine) mayMeetScannedDigests() bool {
+	if structure, _ := m.node.DataStructureStatus(m.id); structure.FeatureLevel >= envelopeLevel {
+		return false
+	}
+	status := m.node.Status()
+	runsOldRelease := func(n copycat.NodeStatus) bool { return n.Alive && n.FeatureLevel < envelopeLevel }
+	return status.Upgrade.FinalLevel < envelopeLevel || slices.ContainsFunc(status.Nodes, runsOldRelease)
 }
 
 // StateSize counts the pages that are in use, which is more than a snapshot has.

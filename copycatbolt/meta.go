@@ -11,7 +11,7 @@ import (
 	"github.com/copycat-replication/copycat"
 )
 
-// MetaBucket is the name of the top-level bucket in which a copy keeps its position. Skip it when you list the buckets
+// MetaBucket is the name of the top-level bucket in which a copy keeps its position and the version. Skip it when you list the buckets
 // in View. A [Tx] does not show it, and refuses to create it.
 const MetaBucket = "copycatbolt.meta"
 
@@ -65,7 +65,7 @@ const errWrittenBeside existingData = "another program, or a call through the *b
 // readMeta returns nil for a file that is no copy.
 func readMeta(tx *bolt.Tx) (*meta, error) {
 	bucket := tx.Bucket([]byte(MetaBucket))
-	if bucket == nil {
+	if bucket == nil || bucket.Get([]byte(metaKey)) == nil { // an export has only the version
 		return nil, nil
 	}
 	m := &meta{}

@@ -127,19 +127,21 @@ type program struct {
 	*rand.Rand
 	tx         *Tx
 	root       *model
+	results    []string
 	difference error
 }
 
 // runProgram is a function of the seed and the content only.
-func runProgram(seed uint64, tx *Tx, root *model) (difference error) {
+func runProgram(seed uint64, tx *Tx, root *model) (results []string, difference error) {
 	p := &program{Rand: rand.New(rand.NewPCG(seed, 0)), tx: tx, root: root}
 	for range 1 + p.IntN(4) {
 		p.step()
 	}
-	return p.difference
+	return p.results, p.difference
 }
 
 func (p *program) expect(call string, got, want any) {
+	p.results = append(p.results, fmt.Sprint(call, got))
 	gotErr, _ := got.(error)
 	if wantErr, isError := want.(error); isError && errors.Is(gotErr, wantErr) {
 		return
@@ -326,7 +328,7 @@ func wantModel(t *testing.T, s *store, m *model) {
 func modelApply(t *testing.T, m **model) applyFunc {
 	return adapt(t, func(tx *Tx, seed uint64, _ copycat.Commit) (int, error) {
 		next := (*m).clone()
-		if err := runProgram(seed, tx, next); err != nil {
+		if _, err := runProgram(seed, tx, next); err != nil {
 			t.Errorf("program %d: %v", seed, err)
 		}
 		if seed%5 == 0 {
@@ -359,7 +361,10 @@ func TestEveryResultIsThatOfAPlainModel(t *testing.T) {
 				}
 				wantModel(t, s, m)
 				wantReported(t, reported, before, m)
-				check(t, databaseOf(s).Read(t.Context(), copycat.LocalRead, func(tx *Tx) error { return runProgram(random.Uint64(), tx, m) }))
+				check(t, databaseOf(s).Read(t.Context(), copycat.LocalRead, func(tx *Tx) error {
+					_, err := runProgram(random.Uint64(), tx, m)
+					return err
+				}))
 				first += uint64(len(seeds))
 			}
 			restored := loneMachine(t, tempPath(t))
@@ -383,5 +388,58 @@ func wantReported(t *testing.T, reported Changes, before, after *model) {
 	}
 	if !maps.Equal(old, now) {
 		t.Fatalf("a change is not among the %d reported keys", len(reported.Keys))
+	}
+}
+
+// Updates run on one state and commit on a later one. Each that commits must do what it would have done there.
+func TestCommittedUpdateIsAsIfItHadRunAtItsCommit(t *testing.T) {
+	type pending struct {
+		seed     uint64
+		results  []string
+		envelope envelope
+		basis    *model
+	}
+	overtaken, conflicts := 0, 0
+	for seed := range uint64(long.Size(2, 100)) {
+		random := rand.New(rand.NewPCG(seed, 3))
+		s, twin, m := storeWithPages(t, 1024), storeWithPages(t, 4096), newModel()
+		apply := (&dispatcher{queue: &claimQueue{}}).apply
+		var waiting []pending
+		for first := uint64(1); first < 100 && !t.Failed(); first++ {
+			for range 1 + random.IntN(3) - len(waiting) {
+				p := pending{seed: random.Uint64(), basis: m}
+				a, err := (&updater{db: databaseOf(s), isCurrent: true, write: func(tx *Tx) (err error) {
+					p.results, err = runProgram(p.seed, tx, m.clone())
+					return err
+				}}).run()
+				check(t, errors.Join(err, a.err))
+				p.envelope = encodeUpdate(claim{reads: a.reads}, a.sum, a.writes)
+				waiting = append(waiting, p)
+			}
+			p, changes := waiting[0], entryOf(t, first, []byte(waiting[0].envelope))
+			waiting = waiting[1:]
+			check(t, s.applyAll(changes, apply))
+			if changes[0].outcome.rejection != nil {
+				if conflicts++; p.basis == m {
+					t.Fatalf("seed %d: program %d has conflicted with nothing", seed, p.seed)
+				}
+				continue
+			}
+			if p.basis != m {
+				overtaken++
+			}
+			m = m.clone()
+			check(t, twin.update(func(o *overlay, _ *meta) error {
+				results, err := runProgram(p.seed, newTx(o, applying), m)
+				if !slices.Equal(results, p.results) {
+					t.Errorf("seed %d: program %d has committed, but has read other data", seed, p.seed)
+				}
+				return err
+			}))
+			wantModel(t, s, m)
+		}
+	}
+	if overtaken < 20 || conflicts < 20 {
+		t.Errorf("only %d updates have committed on a later state, and %d have conflicted", overtaken, conflicts)
 	}
 }

@@ -125,7 +125,7 @@ func TestCopiesOfSomethingElseAreRefused(t *testing.T) {
 	wantRefused(t, cc, path, copycat.ErrForeignPosition)
 	wantRefused(t, cc, path, copycat.ErrForeignPosition, WithImport())
 	wantNoStructure(t, cc)
-	plainUpdate(t, path, nil, func(tx *bolt.Tx) error { return tx.DeleteBucket([]byte(MetaBucket)) }) // as the error says
+	plainUpdate(t, path, nil, func(tx *bolt.Tx) error { return tx.Bucket([]byte(MetaBucket)).Delete([]byte(metaKey)) }) // as the error says
 	db := mustOpen(t, cc, path, WithImport())
 	propose(t, db, "a", "2")
 	wantContent(t, "items#2{a=12}", db, mustOpen(t, cc, tempPath(t)))

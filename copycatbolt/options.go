@@ -2,13 +2,14 @@ package copycatbolt
 
 import "github.com/copycat-replication/copycat"
 
-// Option configures Open.
+// Option configures Open and OpenDatabase.
 type Option func(*options)
 
 type options struct {
 	imports   bool
 	noDigest  bool
 	codec     any // a copycat.Codec of the type that WithCodec was called with
+	version   uint64
 	onChange  func(Changes)
 	placement []copycat.AllocationOption
 }
@@ -24,7 +25,7 @@ func collect(opts []Option) (o options) {
 
 // WithImport makes an existing database, of any size, the content of a new structure. Every process may always pass it:
 //
-//   - It has no effect on a file that is already a copy, of any structure. To import that anew, delete its MetaBucket.
+//   - It has no effect on a file that is already a copy, of any structure. To import that anew, use Export.
 //   - With a missing or empty file, Open creates no structure. It waits until another process has imported one, or ctx ends.
 //   - If the structure exists and was imported from the same data, the file becomes a copy of it. That completes an
 //     import that a crash has interrupted. If it began with other data, the error is copycat.ErrExistingData.
@@ -40,6 +41,10 @@ func WithPlacement(placement ...copycat.AllocationOption) Option {
 	return func(o *options) { o.placement = append(o.placement, placement...) }
 }
 
+// WithVersion declares the latest version of the database that the program can write, which is zero by default.
+// [Database.Migrate] brings the database to that version. With it, Propose fails as Update does beside release 0.15.
+func WithVersion(version uint64) Option { return func(o *options) { o.version = version } }
+
 // WithChangeHandler has handle called after each transaction that changes the local file, whichever process wrote, and
 // after a snapshot has replaced the file. Use it to invalidate a cache. The calls come one at a time, and begin during Open.
 //
@@ -47,6 +52,5 @@ func WithPlacement(placement ...copycat.AllocationOption) Option {
 // So it must be quick, and may call the database only to read with copycat.LocalRead. A key may be reported without having changed.
 func WithChangeHandler(handle func(Changes)) Option { return func(o *options) { o.onChange = handle } }
 
-// WithoutDigest turns the comparison of this copy with the others off. The comparison reads the whole database
-// before each snapshot, and changes wait for it.
+// WithoutDigest turns the comparison of this copy with the others off. That comparison reads no data, and costs nothing.
 func WithoutDigest() Option { return func(o *options) { o.noDigest = true } }

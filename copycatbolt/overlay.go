@@ -13,8 +13,9 @@ import (
 // After a write, bbolt's cursors skip keys, stop early or never return, depending on the pages. Those differ between
 // copies, even after equal transactions. So bbolt is only ever read as it was committed, and gets the writes at the end.
 type overlay struct {
-	root *node
-	undo []undoStep // since the last call of keep
+	root                      *node
+	undo                      []undoStep // since the last call of keep
+	knownVersion, keptVersion *uint64    // now, and at the last call of keep. Nil means that of the file
 	// inFile counts the reads of the file that have begun and not returned. If it stays above zero, one has panicked.
 	inFile int
 }
@@ -206,7 +207,7 @@ func (n *node) setSequence(sequence uint64) {
 }
 
 // keep makes the writes so far final.
-func (o *overlay) keep() { o.undo = o.undo[:0] }
+func (o *overlay) keep() { o.undo, o.keptVersion = o.undo[:0], o.knownVersion }
 
 // rollBack undoes the writes since the last call of keep.
 func (o *overlay) rollBack() {
@@ -224,5 +225,6 @@ func (o *overlay) rollBack() {
 			step.child.deleted = false
 		}
 	}
+	o.knownVersion = o.keptVersion
 	o.keep()
 }

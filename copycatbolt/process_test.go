@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -27,6 +28,7 @@ type childSpec struct {
 	Dir, Path string
 	Peer      string // with one, the node is NonVoting
 	Round     int
+	Work      string // a key of childWork. By default the child proposes
 
 	SnapshotEntries uint64 // if set, only the number of changes makes a snapshot due
 }
@@ -44,6 +46,64 @@ func (s childSpec) start() (copycat.CopyCat, error) {
 	return copycat.NewCopyCat(cfg)
 }
 
+func (s childSpec) options() []Option {
+	if s.Work == "migrate" {
+		return []Option{WithImport(), WithVersion(math.MaxUint64)}
+	}
+	return []Option{WithImport()}
+}
+
+// updateOp is applyOp for Update.
+func updateOp(o op) func(*Tx) error {
+	return func(tx *Tx) error {
+		_, err := applyOp(tx, o, copycat.Commit{})
+		return err
+	}
+}
+
+// keepUpdating has callers that all conflict, because each takes a sequence number.
+func keepUpdating(db *Database, round int) error {
+	failed := make(chan error)
+	for caller := range 4 {
+		go func() {
+			for i := 0; ; i++ {
+				key := fmt.Sprintf("k%d-%d-%d", round, caller, i)
+				if err := db.Update(context.Background(), updateOp(op{Key: key, Value: "v"})); err != nil {
+					failed <- err
+				}
+				fmt.Println(key)
+			}
+		}()
+	}
+	return <-failed
+}
+
+var childWork = map[string]func(db *Database, round int) error{
+	"update": keepUpdating,
+	"compact": func(db *Database, round int) (err error) {
+		failed := make(chan error)
+		go func() { failed <- keepUpdating(db, round) }()
+		go func() {
+			for {
+				if err := db.Compact(context.Background()); err != nil {
+					failed <- err
+				}
+			}
+		}()
+		return <-failed
+	},
+	// Each start calls all migrations again, as a program does.
+	"migrate": func(db *Database, _ int) error {
+		for version := uint64(1); ; version++ {
+			key := fmt.Sprint("version", version)
+			if err := db.Migrate(context.Background(), version, updateOp(op{Key: key, Value: "v"})); err != nil {
+				return err
+			}
+			fmt.Println(key)
+		}
+	},
+}
+
 // runChild prints a line before Open, and then the key of each confirmed change.
 func runChild(encoded string) error {
 	var spec childSpec
@@ -55,9 +115,12 @@ func runChild(encoded string) error {
 		return err
 	}
 	fmt.Println("opening")
-	db, err := Open(context.Background(), cc, testName, spec.Path, applyOp, WithImport())
+	db, err := Open(context.Background(), cc, testName, spec.Path, applyOp, spec.options()...)
 	if err != nil {
 		return err
+	}
+	if work := childWork[spec.Work]; work != nil {
+		return work(db.Database, spec.Round)
 	}
 	failed := make(chan error)
 	for caller := range 64 {
@@ -175,6 +238,35 @@ func TestEachEffectOnceUnderSIGKILL(t *testing.T) {
 	content := contentOf(t, mustOpen(t, cc, spec.Path), copycat.Linearizable)
 	wantEachOnce(t, content, keys)
 	wantContent(t, content, mustOpen(t, cc, tempPath(t)))
+}
+
+func TestKillInsideUpdateCompactAndMigrate(t *testing.T) {
+	long.Medium(t)
+	for work := range childWork {
+		t.Run(work, func(t *testing.T) {
+			path := plainFile(t, op{Key: "imported", Value: "v", Pad: 1 << 20})
+			spec := childSpec{Dir: filepath.Join(t.TempDir(), "node"), Path: path, Work: work, SnapshotEntries: 40}
+			keys, leftovers := []string{"imported"}, 0
+			for spec.Round = range long.Size(3, 25) {
+				keys = append(keys, killWhen(t, spec, func(_ time.Duration, confirmed int) bool {
+					return confirmed > 10+spec.Round*13 && (work != "compact" || exists(path+restoringSuffix))
+				})...)
+				if exists(path + restoringSuffix) {
+					leftovers++
+				}
+			}
+			t.Logf("%d kills have left a second file", leftovers)
+			cc := startInTest(t, spec)
+			db := mustOpen(t, cc, path, spec.options()...)
+			content := contentOf(t, db, copycat.Linearizable)
+			wantEachOnce(t, content, keys)
+			wantContent(t, content, mustOpen(t, cc, tempPath(t)))
+			check(t, db.Verify(t.Context()))
+			if migrations := strings.Count(content, "version"); versionOf(t, db.Database) != uint64(migrations) {
+				t.Errorf("%d migrations have led to version %d", migrations, versionOf(t, db.Database))
+			}
+		})
+	}
 }
 
 func TestKillInsideTheImport(t *testing.T) {

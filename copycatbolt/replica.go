@@ -18,18 +18,20 @@ import (
 const importPoll = 250 * time.Millisecond
 
 // A copy is never imported, or a wrong name or list of peers would fork the database in a program that keeps WithImport.
-const copyRemedies = "; move the file away to fetch the cluster's data, or delete its bucket " + MetaBucket + " to import it"
+const copyRemedies = "; move the file away to fetch the cluster's data, or delete the key " + metaKey + " from its bucket " + MetaBucket + " to import it"
 
 const errNoCopy existingData = "the database has buckets, and is no copy of the structure; " +
 	"pass copycatbolt.WithImport to import it, or move the file away to fetch the cluster's data"
 
 // replica connects a store with its structure, through one subscription after another.
 type replica struct {
+	node    copycat.CopyCat
 	id      *copycat.ID
 	owner   owner
 	store   *store
 	options options
 	apply   applyFunc
+	queue   claimQueue
 
 	subscription atomic.Pointer[copycat.Subscription] // the latest
 	// original is set while the file has data of its own, which only a snapshot of that origin may replace.
@@ -41,7 +43,9 @@ type replica struct {
 }
 
 func newReplica(cc copycat.CopyCat, name string, s *store, o options, apply applyFunc) *replica {
-	return &replica{id: copycat.NamedID(name), owner: owner{Cluster: cc.Status().ClusterID, Name: name}, store: s, options: o, apply: apply}
+	r := &replica{node: cc, id: copycat.NamedID(name), owner: owner{Cluster: cc.Status().ClusterID, Name: name}, store: s, options: o}
+	r.apply = (&dispatcher{program: apply, version: o.version, queue: &r.queue}).apply
+	return r
 }
 
 // start decides what the file is to the structure, and subscribes.

@@ -133,8 +133,11 @@ func (l *loader) enter(parent *bolt.Bucket, name []byte) (*bolt.Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.open = append(l.open, l.path().child(name))
-	l.sum += bucketDigest(l.path(), sequence)
+	path := l.path().child(name)
+	if !isMetaBucket(l.path(), name) {
+		l.sum += bucketDigest(path, sequence)
+	}
+	l.open = append(l.open, path)
 	bucket.FillPercent = restoreFill
 	return bucket, bucket.SetSequence(sequence)
 }

@@ -18,7 +18,7 @@ import (
 //	recordBucket  name sequence, followed by the bucket's own list
 //	recordEnd     ends each list, also the outermost one
 //
-// A number is a uvarint, and bytes follow their length.
+// A number is a uvarint, and bytes follow their length. MetaBucket appears only after a migration, without its keys.
 const (
 	snapshotMagic    = "copycatbolt/1\n"
 	snapshotHeadSize = len(snapshotMagic) + len(origin{})
@@ -56,20 +56,20 @@ func streamSnapshot(ctx context.Context, from origin, tx *bolt.Tx, consume func(
 	return consume(snapshot)
 }
 
-// writeContent writes all but MetaBucket. Equal databases give equal bytes, whatever their pages look like.
+// writeContent writes all that the copies share. Equal databases give equal bytes, whatever their pages look like.
 func writeContent(w io.Writer, tx *bolt.Tx) error {
 	buffered := bufio.NewWriterSize(w, bufferSize)
-	if err := writeList(buffered, tx.Cursor().Bucket(), MetaBucket); err != nil {
+	if err := writeList(buffered, tx.Cursor().Bucket(), true); err != nil {
 		return err
 	}
 	return buffered.Flush()
 }
 
 // writeList checks only the last write of each record, because a bufio.Writer keeps its first error.
-func writeList(w *bufio.Writer, b *bolt.Bucket, skipped string) error {
+func writeList(w *bufio.Writer, b *bolt.Bucket, isTopLevel bool) error {
 	err := forEachInOrder(b, func(key, value []byte) error {
-		if string(key) == skipped {
-			return nil
+		if isTopLevel && string(key) == MetaBucket {
+			return writeVersion(w, storedVersion(b))
 		}
 		if value != nil {
 			writeHead(w, recordValue, key, uint64(len(value)))
@@ -78,11 +78,19 @@ func writeList(w *bufio.Writer, b *bolt.Bucket, skipped string) error {
 		}
 		nested := b.Bucket(key)
 		writeHead(w, recordBucket, key, nested.Sequence())
-		return writeList(w, nested, "")
+		return writeList(w, nested, false)
 	})
 	if err != nil {
 		return err
 	}
+	return w.WriteByte(recordEnd)
+}
+
+func writeVersion(w *bufio.Writer, version uint64) error {
+	if version == 0 {
+		return nil
+	}
+	writeHead(w, recordBucket, []byte(MetaBucket), version)
 	return w.WriteByte(recordEnd)
 }
 

@@ -95,7 +95,7 @@ func TestSnapshotKeepsAllWhateverThePageLayout(t *testing.T) {
 		if !bytes.Equal(snapshots[0], snapshots[1]) || !bytes.Equal(snapshots[0], m.snapshot(t)) {
 			t.Fatalf("seed %d: equal databases have different snapshots", seed)
 		}
-		digests[string(m.StateDigest())] = true
+		digests[string(m.storedDigest())] = true
 	}
 	if len(digests) != seeds {
 		t.Errorf("%d databases have %d digests", seeds, len(digests))
@@ -106,7 +106,7 @@ func TestDigestCoversSequences(t *testing.T) {
 	a, b := loneMachine(t, tempPath(t)), loneMachine(t, tempPath(t))
 	a.mustApply(t, 1, op{Key: "k", Value: "12"})
 	b.mustApply(t, 1, op{Key: "k", Value: "1"}, op{Key: "k", Value: "2"})
-	if bytes.Equal(a.StateDigest(), b.StateDigest()) {
+	if bytes.Equal(a.storedDigest(), b.storedDigest()) {
 		t.Error("the digests are equal")
 	}
 }
@@ -253,14 +253,6 @@ func filledMachine(b *testing.B) *machine {
 	m.mustApply(b, 1, ops...)
 	b.SetBytes(keys * size)
 	return m
-}
-
-// BenchmarkDigest gives the time for which changes wait before each snapshot.
-func BenchmarkDigest(b *testing.B) {
-	m := filledMachine(b)
-	for b.Loop() {
-		m.StateDigest()
-	}
 }
 
 func BenchmarkRestore(b *testing.B) {

@@ -72,6 +72,11 @@ func (s *store) use(do func(*file) error) error {
 	return do(f)
 }
 
+// view is View on the current file.
+func (s *store) view(do func(*bolt.Tx) error) error {
+	return s.use(func(f *file) error { return f.View(do) })
+}
+
 // read is file.read on the current file.
 func (s *store) read(do func(*bolt.Tx) error) error {
 	return s.use(func(f *file) error { return f.read(do) })

@@ -14,15 +14,24 @@ import (
 // A Tx is not safe for concurrent use. After its function has returned, reads find nothing and writes fail with ErrTxClosed.
 type Tx struct {
 	overlay  *overlay // nil after the end
-	writable bool
+	mode     mode
 	root     *Bucket
 	opened   []*Bucket // only if it is writable
 	arena    arena
 	onCommit []func()
+	writes   []bucketWrite // only while recording
 }
 
-func newTx(o *overlay, writable bool) *Tx {
-	tx := &Tx{overlay: o, writable: writable}
+type mode int
+
+const (
+	reading   mode = iota
+	applying       // for an Apply function
+	recording      // for Update, which needs the reads and the writes
+)
+
+func newTx(o *overlay, m mode) *Tx {
+	tx := &Tx{overlay: o, mode: m}
 	tx.root = tx.handleOf(o.root)
 	return tx
 }
@@ -30,7 +39,7 @@ func newTx(o *overlay, writable bool) *Tx {
 // end cuts all references to the file, because a result may keep the Tx or a Bucket.
 func (tx *Tx) end() {
 	for _, b := range tx.opened {
-		b.node = nil
+		b.node, b.spans = nil, nil
 	}
 	*tx = Tx{root: &Bucket{tx: tx}}
 }
@@ -42,7 +51,7 @@ func (tx *Tx) handleOf(n *node) *Bucket {
 	}
 	if n.handle == nil || n.handle.tx != tx {
 		n.handle = &Bucket{FillPercent: bolt.DefaultFillPercent, tx: tx, node: n}
-		if tx.writable {
+		if tx.Writable() {
 			tx.opened = append(tx.opened, n.handle)
 		}
 	}
@@ -52,7 +61,7 @@ func (tx *Tx) handleOf(n *node) *Bucket {
 // lend prepares bytes of an entry for the caller. bbolt reuses its pages while a result may still refer to them,
 // and the overlay's bytes must not change.
 func (tx *Tx) lend(data []byte) []byte {
-	if !tx.writable {
+	if !tx.Writable() {
 		return data
 	}
 	tx.overlay.inFile++
@@ -62,10 +71,11 @@ func (tx *Tx) lend(data []byte) []byte {
 }
 
 // Writable reports whether the transaction can write.
-func (tx *Tx) Writable() bool { return tx.writable }
+func (tx *Tx) Writable() bool { return tx.mode != reading }
 
-// OnCommit adds a function that runs once the local file has the transaction's writes. In an Apply function, it runs
-// on every copy that applies the change, and must not call the database. A read-only transaction never calls it.
+// OnCommit adds a function that runs once the local file has the transaction's writes. In Update, it runs only in the
+// calling process, and only for the attempt that succeeds. In an Apply function, it runs on every copy that applies the
+// change, and must not call the database. A read-only transaction never calls it.
 func (tx *Tx) OnCommit(f func()) { tx.onCommit = append(tx.onCommit, f) }
 
 // Bucket returns a top-level bucket, or nil if it does not exist.

@@ -131,7 +131,7 @@ func TestBadCallsReturnTheErrorsOfBbolt(t *testing.T) {
 	s := emptyCopy(t)
 	second := func(_ *Bucket, err error) error { return err }
 	check(t, s.update(func(o *overlay, _ *meta) error {
-		tx := newTx(o, true)
+		tx := newTx(o, applying)
 		b, err := tx.CreateBucket(itemsBucket)
 		check(t, err)
 		nested, err := b.CreateBucket(itemsBucket)
@@ -161,7 +161,7 @@ func TestPoppingLoopPassesEachDeletedKeyOnce(t *testing.T) {
 	s := emptyCopy(t)
 	check(t, s.applyAll(entryOf(t, 1, step{"put", 0, keys}), adapt(t, applyStep)))
 	check(t, s.update(func(o *overlay, _ *meta) error {
-		b := newTx(o, true).Bucket(itemsBucket)
+		b := newTx(o, applying).Bucket(itemsBucket)
 		for range keys / 4 {
 			first, _ := b.Cursor().First()
 			last, _ := b.Cursor().Last()

@@ -7,7 +7,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 )
 
-// operation is the kind of a write.
+// operation is the kind of a write. The numbers are part of the format of an envelope.
 type operation byte
 
 const (
@@ -18,6 +18,9 @@ const (
 	opMoveBucket  // the value is the path of the target
 	opSetSequence // to the number
 	opSetFill     // the number is bbolt's FillPercent in thousandths
+	opSetVersion  // to the number
+
+	lastOperation = opSetVersion
 )
 
 const fillScale = 1000
@@ -28,6 +31,14 @@ type write struct {
 	key, value []byte
 	number     uint64
 }
+
+// bucketWrite is a write with its place.
+type bucketWrite struct {
+	bucket bucketPath
+	write
+}
+
+func (w bucketWrite) mayGrow() bool { return w.operation == opPut || w.operation == opCreateBucket }
 
 var (
 	errMetaName       = fmt.Errorf("%w: the name %s is reserved", bolterrors.ErrIncompatibleValue, MetaBucket)
@@ -55,6 +66,8 @@ func (n *node) perform(w write) error {
 		n.setSequence(w.number)
 	case opSetFill:
 		n.fill = float64(w.number) / fillScale
+	case opSetVersion:
+		n.overlay.knownVersion = new(w.number)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -37,37 +38,63 @@ func main() {
 }
 
 func command() *cli.Command {
-	keys := new(boltload.Keys)
+	s := new(settings)
 	return &cli.Command{
 		Name:     "copycatbolt",
 		About:    "A node of the scenario bolt. The command sizes measures the import, a new region and a restart.",
-		Flags:    keys.Flag,
-		Settings: keys.String,
+		Flags:    s.flags,
+		Settings: s.String,
 		Open:     func(context.Context, string, *load.Load) (load.System, error) { return nil, errNeedsCallers },
 		Join: func(ctx context.Context, place *remote.Place, l *load.Load) (load.System, error) {
-			return join(ctx, place, l, keys)
+			return join(ctx, place, l, s)
 		},
 	}
+}
+
+type settings struct {
+	keys   boltload.Keys
+	update bool
+}
+
+func (s *settings) flags(f *flag.FlagSet) {
+	s.keys.Flag(f)
+	f.BoolVar(&s.update, "update", false, "get and put a new key in Update, instead of proposing to an Apply function; ignores -keys")
+}
+
+func (s *settings) String() string {
+	if s.update {
+		return "bbolt, Update on distinct keys"
+	}
+	return s.keys.String()
 }
 
 // member is one node with its copy.
 type member struct {
 	load.System
-	self int
-	node copycat.CopyCat
-	db   *copycatbolt.DB[[]byte, uint64]
+	self    int
+	node    copycat.CopyCat
+	db      *copycatbolt.DB[[]byte, uint64]
+	updates *updates // nil without -update
 }
 
 // join does not tell the consumer of snapshots, so a run fails if a copy falls behind one.
-func join(ctx context.Context, place *remote.Place, l *load.Load, keys *boltload.Keys) (_ load.System, err error) {
+func join(ctx context.Context, place *remote.Place, l *load.Load, s *settings) (_ load.System, err error) {
 	m, consumer := &member{self: place.Self}, l.Consumer(place.Self, 0)
 	apply := func(tx *copycatbolt.Tx, payload []byte, _ copycat.Commit) (uint64, error) {
 		tx.OnCommit(func() { consumer.Applied(payload) })
-		return keys.Put(tx, payload)
+		return s.keys.Put(tx, payload)
+	}
+	var opts []copycatbolt.Option
+	if s.update {
+		m.updates = &updates{consumer: consumer}
+		opts = append(opts, copycatbolt.WithChangeHandler(m.updates.consume))
 	}
 	m.System, err = driver.JoinWith(ctx, place, l, func(ctx context.Context, cc copycat.CopyCat, _ *copycat.ID) (err error) {
 		m.node = cc
-		m.db, err = copycatbolt.Open(ctx, cc, name, filepath.Join(place.Dir, "values.db"), apply)
+		m.db, err = copycatbolt.Open(ctx, cc, name, filepath.Join(place.Dir, "values.db"), apply, opts...)
+		if err == nil && s.update {
+			m.updates.db.Store(m.db.Database)
+		}
 		return err
 	})
 	return m, err
@@ -85,6 +112,9 @@ func (m *member) Propose(int, int, []byte) error { return errNeedsCallers }
 
 // Call implements load.Blocker.
 func (m *member) Call(ctx context.Context, _, _ int, payload []byte) error {
+	if m.updates != nil {
+		return m.updates.put(ctx, payload)
+	}
 	_, err := m.db.Propose(ctx, payload)
 	return err
 }

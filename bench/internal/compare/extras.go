@@ -34,7 +34,7 @@ func extras(o *options) []scenario {
 			}},
 		},
 		{
-			name: "bolt", seconds: 3, warmup: 1.5, cases: []preset{intoBolt("appended keys"), intoBolt("100,000 random keys", "-keys", "100000")},
+			name: "bolt", seconds: 3, warmup: 1.5, cases: []preset{intoBolt("appended keys"), intoBolt("100,000 random keys", "-keys", "100000"), updatesIntoBolt()},
 			about: "Each change puts 128 B into bbolt on three nodes, one process each. A call returns when its transaction is synced at the leader. hashicorp/raft has a BatchingFSM with one transaction for each batch, and takes no snapshot. copycatbolt takes snapshots and compares digests, as by default.",
 		},
 		{
@@ -67,6 +67,13 @@ func intoBolt(name string, keys ...string) preset {
 		name: "256 callers, " + name, command: "cluster", flags: outstanding(256, "-blocking"),
 		entrants: []entrant{{copycatbolt, copycatbolt, keys}, {hashicorp, hashicorp, append([]string{"-bolt"}, keys...)}},
 	}
+}
+
+// updatesIntoBolt has the peer append keys as usual, because it has no Update.
+func updatesIntoBolt() preset {
+	p := intoBolt("Update on distinct keys")
+	p.entrants[0] = entrant{copycatbolt, copycatbolt, []string{"-update"}}
+	return p
 }
 
 func fleets(pods string) preset {

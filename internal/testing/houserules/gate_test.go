@@ -25,6 +25,8 @@ var ungated = map[string]string{
 
 	"hashiraft.win": "the program calls Lead",
 
+	"copycatbolt.proposeEnvelope": "the program calls Update or Migrate, or passes WithVersion",
+
 	"..RequireFeatureLevel":           "the program calls it",
 	"..AvailableFeatureLevel":         "it only reports",
 	"raftgroup.AvailableFeatureLevel": "it only reports",

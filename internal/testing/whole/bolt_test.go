@@ -18,12 +18,13 @@ import (
 // boltDB's change is the unique value to append, and its result is the value's number.
 type boltDB = copycatbolt.DB[int64, int64]
 
-var boltLog = []byte("log")
+var boltLog, boltRegisters = []byte("log"), []byte("registers")
 
 // boltKept is how many values the log bucket keeps.
 const boltKept = 8
 
-// appendToBolt numbers a value and deletes the oldest, in the loop that plain bbolt gets wrong.
+// appendToBolt numbers a value and deletes the oldest, in the loop that plain bbolt gets wrong. It serves as the Apply
+// function, and inside Update.
 func appendToBolt(tx *copycatbolt.Tx, value int64, _ copycat.Commit) (int64, error) {
 	log, err := tx.CreateBucketIfNotExists(boltLog)
 	if err != nil {
@@ -40,7 +41,7 @@ func appendToBolt(tx *copycatbolt.Tx, value int64, _ copycat.Commit) (int64, err
 	return int64(number), err
 }
 
-// boltWorkload keeps a real file for each machine.
+// boltWorkload has Update and Apply write the same keys, in a real file for each machine.
 func boltWorkload(w *world) (program, audit func(*client)) {
 	if runtime.GOOS == "windows" {
 		return func(*client) {}, nil
@@ -51,8 +52,13 @@ func boltWorkload(w *world) (program, audit func(*client)) {
 			return copycatbolt.Open(ctx, c.node(), "bolt", filepath.Join(dir, file), appendToBolt, copycatbolt.WithPlacement(c.placement()...))
 		}
 	}
+	var rs registers
 	loops := []func(*client, *boltDB){proposeToBolt, readBolt}
+	if !w.on["upgrade"] { // Update would raise the feature level
+		loops = append(loops, updateBolt, func(c *client, db *boltDB) { stepBoltRegisters(c, db, &rs) })
+	}
 	return func(c *client) { useBolt(c, open(c, fmt.Sprint(c.p.Index, ".db")), loops) }, func(c *client) {
+		rs.check(c)
 		inspect(c, open(c, "audit.db"), func(db *boltDB) { readBolt(c, db) })
 	}
 }
@@ -110,6 +116,17 @@ func appendOnce(c *client, what string, write func(ctx context.Context, value in
 
 func proposeToBolt(c *client, db *boltDB) { appendOnce(c, "propose", db.Propose) }
 
+func updateBolt(c *client, db *boltDB) {
+	appendOnce(c, "update", func(ctx context.Context, value int64) (committed int64, err error) {
+		err = db.Update(ctx, func(tx *copycatbolt.Tx) error {
+			number, err := appendToBolt(tx, value, copycat.Commit{})
+			tx.OnCommit(func() { committed += number }) // a second call would show
+			return err
+		})
+		return committed, err
+	})
+}
+
 // readBolt checks that the copy is current and equal to the others. Sometimes it compacts the file, which also verifies it.
 func readBolt(c *client, db *boltDB) {
 	floor, count, content := c.floor("bolt"), int64(0), fnv.New64()
@@ -145,4 +162,25 @@ func readBolt(c *client, db *boltDB) {
 			c.violated("corrupt bbolt file", "%v", err)
 		}
 	}
+}
+
+// stepBoltRegisters reads with an Update that writes nothing.
+func stepBoltRegisters(c *client, db *boltDB, rs *registers) {
+	rs.step(c, 2, func(ctx context.Context, key string, v int64) error {
+		return db.Update(ctx, func(tx *copycatbolt.Tx) error {
+			b, err := tx.CreateBucketIfNotExists(boltRegisters)
+			if err != nil {
+				return err
+			}
+			return b.Put([]byte(key), fmt.Append(nil, v))
+		})
+	}, func(ctx context.Context, key string) (v int64, err error) {
+		err = db.Update(ctx, func(tx *copycatbolt.Tx) error {
+			if v = 0; tx.Bucket(boltRegisters) != nil {
+				v, _ = strconv.ParseInt(string(tx.Bucket(boltRegisters).Get([]byte(key))), 10, 64) // 0 if it is missing
+			}
+			return nil
+		})
+		return v, err
+	})
 }
