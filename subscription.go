@@ -259,6 +259,8 @@ func (s *Subscription) Err() error { return s.sub.Err() }
 // returns the error of ctx, and the subscription still ends once that work is done. It returns nil only once no call of
 // the state machine is running, also after Shutdown.
 //
+// A Digester that has written first commits its digest. It gives that up after two seconds without progress.
+//
 // Without a quorum, it does not wait for a change whose Propose has returned ErrOutcomeUnknown. That change may still
 // commit later. It does wait for the changes of Send, and for calls of Propose that have not returned.
 //
