@@ -172,6 +172,9 @@ func (u *updater) confirm(ctx context.Context, a *attempt) (isConfirmed bool, er
 }
 
 // commit proposes an attempt, unless an earlier claim forbids it. If it has not committed, it returns when the next one is due.
+//
+// After a conflict the next attempt is due at once, because it may write other keys. Updates that have all tried to create
+// one bucket would otherwise take turns, although none of them creates it again.
 func (u *updater) commit(ctx context.Context, a *attempt) (isCommitted bool, err error) {
 	queue := &u.db.replica.queue
 	if !u.mayClaim {
@@ -182,12 +185,10 @@ func (u *updater) commit(ctx context.Context, a *attempt) (isCommitted bool, err
 	claim := u.claimOf(a)
 	place, isQueued := queue.placeOf(u.id)
 	blocker, _ := queue.blocking(place, a.writes)
-	switch takesTurns := claim.turn > 0; {
-	case blocker == nil || !takesTurns:
-		if isCommitted, err = u.propose(ctx, claim, a); isCommitted || err != nil || !takesTurns {
-			return isCommitted, err
-		}
-	case !isQueued:
+	if takesTurns := claim.turn > 0; blocker == nil || !takesTurns {
+		return u.propose(ctx, claim, a)
+	}
+	if !isQueued {
 		if err := u.joinQueue(ctx, claim); err != nil {
 			return false, err
 		}

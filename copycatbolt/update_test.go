@@ -191,6 +191,32 @@ func TestUpdateTakesOneRoundTripFromAnyRegion(t *testing.T) {
 	})
 }
 
+func TestUpdatesDoNotTakeTurnsAfterRacingToCreateABucket(t *testing.T) {
+	inThreeRegions(t, continents, func(t *testing.T, _ *copycattest.Simulation, dbs []*Database) {
+		const callers = 48
+		var calling sync.WaitGroup
+		began := time.Now()
+		for i := range callers {
+			calling.Go(func() {
+				err := dbs[i%3].Update(t.Context(), func(tx *Tx) error {
+					b, err := tx.CreateBucketIfNotExists([]byte("new"))
+					if err != nil {
+						return err
+					}
+					return b.Put(fmt.Append(nil, i), nil)
+				})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		calling.Wait()
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("%d updates of distinct keys have taken %v", callers, took)
+		}
+	})
+}
+
 func TestRegionsTakeTurnsAtOneKey(t *testing.T) {
 	long.Medium(t)
 	for _, delays := range [][3]time.Duration{continents, {100, 75, 35}, {5, 60, 60}} {
