@@ -334,6 +334,21 @@ func TestReadyMadeStructureAddsNoRoundWhenItCloses(t *testing.T) {
 	})
 }
 
+func TestShutdownDoesNotWaitForAReplayToReachTheDigest(t *testing.T) {
+	runBanks(t, 1, func(b banks) {
+		b.pay(b.open(0, lenientBank), slices.Repeat([]int{1}, 100)...)
+		b.deploy(0, bankVersion{Apply: func(a *account, amount int, c copycat.Commit) bool {
+			time.Sleep(100 * time.Millisecond)
+			return lenientBank.Apply(a, amount, c)
+		}})
+		time.Sleep(time.Second)
+		began := time.Now()
+		if b.Stop(0); time.Since(began) > time.Second {
+			t.Errorf("Shutdown took %v", time.Since(began))
+		}
+	})
+}
+
 // sumDatabase is a Durable whose rows outlive its process.
 type sumDatabase struct {
 	sum atomic.Int64

@@ -206,7 +206,8 @@ func (s *Session) awaitsLastRound(g *Replica) bool {
 		return false
 	}
 	s.expectDigest(g)
-	if !s.port.IsCheckingReplay() && !s.voidDigest(g) && !s.advanceLastRound(g) {
+	awaitsVerdict := s.port.IsCheckingReplay() && s.port.Delivered() >= s.digests.expects.Index // not for a whole replay
+	if !awaitsVerdict && !s.voidDigest(g) && !s.advanceLastRound(g) {
 		return false
 	}
 	d, progress := &s.digests, s.port.Delivered()
