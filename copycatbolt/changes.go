@@ -72,13 +72,16 @@ func (s *keySet) isEmpty() bool { return s == nil || !s.all && len(s.keys) == 0 
 
 // sorted lists the name of a bucket before the keys in that bucket.
 func (s *keySet) sorted() []changedKey {
-	return slices.SortedFunc(maps.Keys(s.keys), func(a, b changedKey) int {
+	keys := slices.AppendSeq(make([]changedKey, 0, len(s.keys)), maps.Keys(s.keys))
+	slices.SortFunc(keys, func(a, b changedKey) int {
 		return cmp.Or(cmp.Compare(a.bucket, b.bucket), cmp.Compare(a.name, b.name))
 	})
+	return keys
 }
 
 func (s *keySet) changes() Changes {
 	changes := Changes{All: s.all}
+	changes.Keys = slices.Grow(changes.Keys, len(s.keys))
 	var path bucketPath
 	var names []string
 	for _, key := range s.sorted() {

@@ -32,14 +32,14 @@ func (d *dispatcher) apply(o *overlay, data []byte, c copycat.Commit) (*outcome,
 		}
 	case kindClaim:
 		if claim := content.claim(); content.err == nil {
-			return &outcome{afterCommit: d.noting(claim, c)}, nil
+			return &outcome{afterCommit: d.noting(claim, c.Session)}, nil
 		}
 	case kindUpdate:
 		if claim, sum, writes := content.claim(), content.sum(), content.writes(); content.err == nil {
 			if claim.reads.sum(o) != sum || performAll(o, writes) != nil {
-				return &outcome{rejection: errStaleReads, afterCommit: d.noting(claim, c)}, nil
+				return &outcome{rejection: errStaleReads, afterCommit: d.noting(claim, c.Session)}, nil
 			}
-			return &outcome{afterCommit: []func(){func() { d.queue.noteCommit(claim, c.Session) }}}, nil
+			return &outcome{afterCommit: d.notingCommit(claim, c.Session)}, nil
 		}
 	}
 	return nil, content.err
@@ -60,8 +60,13 @@ func (d *dispatcher) applyOwn(o *overlay, version uint64, data []byte, c copycat
 }
 
 // noting returns a call that tells the queue of a claim. It must follow the commit, because it wakes updates that read the file.
-func (d *dispatcher) noting(claim claim, c copycat.Commit) []func() {
-	return []func(){func() { d.queue.note(claim, c.Session) }}
+func (d *dispatcher) noting(c claim, session copycat.SessionID) []func() {
+	return []func(){func() { d.queue.note(c, session) }}
+}
+
+// notingCommit is noting for the claim of an update that has taken effect.
+func (d *dispatcher) notingCommit(c claim, session copycat.SessionID) []func() {
+	return []func(){func() { d.queue.noteCommit(c, session) }}
 }
 
 // performAll fails if a key that an update has written without reading it has become a bucket.

@@ -168,14 +168,26 @@ func (d *decoder) claim() (c claim) {
 	c.id = claimID(d.number())
 	c.turn = time.Duration(min(d.number(), uint64(maxTurn.Milliseconds()))) * time.Millisecond
 	c.exclusive, c.requeues = d.number() != 0, d.number() != 0
-	for buckets := d.number(); buckets > 0 && d.err == nil; buckets-- {
+	c.reads = make(readSet, d.count())
+	for i := range c.reads {
 		reads := bucketReads{bucket: bucketPath(d.bytes())}
-		for spans := d.number(); spans > 0 && d.err == nil; spans-- {
-			reads.spans = append(reads.spans, d.span())
+		reads.spans = make([]span, d.count())
+		for j := range reads.spans {
+			reads.spans[j] = d.span()
 		}
-		c.reads = append(c.reads, reads)
+		c.reads[i] = reads
 	}
 	return c
+}
+
+// count reads the length of a list. Each item takes at least one byte, which bounds what a malformed envelope can allocate.
+func (d *decoder) count() uint64 {
+	n := d.number()
+	if n > uint64(len(d.rest)) {
+		d.fail(errMalformedEnvelope)
+		return 0
+	}
+	return n
 }
 
 func (d *decoder) span() span {

@@ -2,6 +2,7 @@ package copycatbolt
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"os"
@@ -95,6 +96,8 @@ func TestNewerOrMalformedEnvelopeStopsTheCopy(t *testing.T) {
 	for _, at := range []int{head, head + 1} { // the format and the kind
 		bad = append(bad, slices.Concat(update[:at], []byte{9}, update[at+1:]))
 	}
+	withoutReads := slices.Concat(claim[:head+2], []byte{0, 0, 0, 0})
+	bad = append(bad, binary.AppendUvarint(withoutReads, 1<<60)) // a count of buckets that no memory could hold
 	s := emptyCopy(t)
 	for _, data := range bad {
 		_, err := tryEnvelope(t, s, 1, data)

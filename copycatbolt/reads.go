@@ -46,10 +46,11 @@ type bucketReads struct {
 type readSet []bucketReads
 
 // reads must be called before the transaction ends. The spans may refer to the file.
-func (tx *Tx) reads() (set readSet) {
+func (tx *Tx) reads() readSet {
+	set := make(readSet, 0, len(tx.opened))
 	for _, b := range tx.opened {
 		slices.SortFunc(b.spans, func(a, b span) int { return bytes.Compare(a.first, b.first) })
-		var merged []span
+		merged := b.spans[:0]
 		for _, s := range b.spans {
 			merged = appendSpan(merged, s)
 		}
@@ -62,10 +63,11 @@ func (tx *Tx) reads() (set readSet) {
 
 func (r readSet) clone() readSet {
 	own := make(readSet, len(r))
+	var keys arena
 	for i, reads := range r {
 		own[i] = bucketReads{reads.bucket, make([]span, len(reads.spans))}
 		for j, s := range reads.spans {
-			own[i].spans[j] = span{bytes.Clone(s.first), bytes.Clone(s.last), s.isOpen}
+			own[i].spans[j] = span{keys.clone(s.first), keys.clone(s.last), s.isOpen}
 		}
 	}
 	return own
