@@ -31,7 +31,7 @@ type dropCall struct {
 // eraseFormerReplicas answers a poll. The node does not remember which structures it has had, so it erases all removed
 // replicas from the WAL. A node that cannot write is excused like one that is down, because it may never have had a copy.
 func (h *Host) eraseFormerReplicas(call dropCall) *grouppb.TakeSnapshotResponse {
-	resp, err := takesnapshot.AnswerDrop(h.erasures.await(call, h.env.Log))
+	resp, err := takesnapshot.AnswerDrop(h.formerErasure(call))
 	if err != nil {
 		h.env.Logger.Warn("the WAL keeps the entries of removed replicas despite a Compact", "structure", call.group.Structure, "error", err)
 		resp = &grouppb.TakeSnapshotResponse{Dropped: true}
@@ -40,6 +40,18 @@ func (h *Host) eraseFormerReplicas(call dropCall) *grouppb.TakeSnapshotResponse 
 		h.erasures.forget(call)
 	}
 	return resp
+}
+
+// formerErasure returns the erasure that a call awaits. A replica that stays parked is not removed from the WAL,
+// so the entries before its snapshot need a request of their own.
+func (h *Host) formerErasure(call dropCall) *wal.Erasure {
+	if g := h.parked.of(call.group.Structure); g != nil {
+		if erasure, err := h.env.Log.Erase(g.LocalID(), g.DescribeParked().Snapshot); err == nil {
+			return erasure
+		}
+		// The replica was removed meanwhile, or the WAL has failed.
+	}
+	return h.erasures.await(call, h.env.Log)
 }
 
 func (f *formerErasures) await(call dropCall, log api.LogStore) *wal.Erasure {

@@ -105,6 +105,35 @@ func TestCompactErasesAParkedReplica(t *testing.T) {
 	})
 }
 
+// The replica has the snapshot that the call uses, so it stays parked.
+func TestCompactErasesTheWALOfAParkedReplicaThatIsCurrent(t *testing.T) {
+	withPod(t, func(s tenants) {
+		ctx, onPod := s.Context(), open[string](s, s.Node(pod))
+		check(s, errorOf(onPod.Put(ctx, "acme", secret)))
+		deletion := modelrig.Must(s.m.Delete(ctx, "acme"))(s).Revision
+		check(s, s.m.trimThrough(ctx, deletion))
+		check(s, copycat.TakeSnapshot(ctx, s.Node(0), s.id))
+		heal := s.Isolate(pod)
+		check(s, onPod.Close(ctx))
+		s.Within(5*time.Minute, "the removal", func() {
+			for len(s.status().Members) > 3 {
+				time.Sleep(time.Second)
+			}
+		})
+		time.Sleep(2 * time.Minute) // until the leader's last messages are dropped
+		heal()
+		time.Sleep(time.Minute)
+		_, hasReplica := s.Node(pod).DataStructureStatus(s.id)
+		equal(s, hasReplica, false)
+		equal(s, len(s.FilesWith(pod, secret)) > 0, true)
+
+		check(s, s.m.Compact(ctx, deletion))
+		equal(s, len(s.files(pod)), 1)
+		same(s, s.FilesWith(pod, secret), nil)
+		equal(s, get(s.T, open[string](s, s.Node(pod)), "other").Value, "bob")
+	})
+}
+
 // The node no longer knows that it had the map. If it cannot write, the call succeeds without it.
 func TestCompactErasesTheWALOfAFormerReplica(t *testing.T) {
 	withPod(t, func(s tenants) {
