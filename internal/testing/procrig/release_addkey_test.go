@@ -21,7 +21,7 @@ func TestReleaseWithoutAKeyGetsOne(t *testing.T) {
 
 func addKey(t *testing.T, old string, certificates bool, modes ...string) {
 	var keyFile string
-	r, s, subs := begin(t, Options{SharedKey: true, SnapshotEntries: 100}, func(r *Rig) {
+	r, s, subs := begin(t, Options{SharedKey: true, Insecure: true, SnapshotEntries: 100}, func(r *Rig) {
 		if certificates {
 			certify(t, r, t.TempDir())
 		}
