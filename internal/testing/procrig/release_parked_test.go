@@ -13,16 +13,15 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup"
 )
 
-// TestReleaseAndAParkedReplica kills a voter until it is replaced, and starts it again.
+// TestReleaseAndAParkedReplica kills a voter until it is replaced, and starts it again. Either release reuses the parked data.
 func TestReleaseAndAParkedReplica(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		others, restarted string // binaries; empty: this build
-		reuses            bool
 	}{
-		"this build":          {reuses: true},
+		"this build":          {},
 		"rollback":            {restarted: old},
 		"the release's group": {others: old},
 	} {
@@ -62,7 +61,7 @@ func TestReleaseAndAParkedReplica(t *testing.T) {
 			})
 			r.More(100, writer, reader)
 			finish(t, r)
-			if after := storedReplica(t, away, s); after.Replica == before.Replica || (after.Local == before.Local) != c.reuses {
+			if after := storedReplica(t, away, s); after.Replica == before.Replica || after.Local != before.Local {
 				t.Errorf("the node had %+v, and has %+v", before, after)
 			}
 		})
