@@ -49,7 +49,7 @@ func extras(o *options) []scenario {
 			name: "fleet", seconds: 15, warmup: 130,
 			about: "Three storage nodes and many NonVoting pods, one process each, over loopback with one port, names, TLS and the WAN profile. Every pod has the same map open. " +
 				"Idle figures are the mean of the pods and the maximum of the storage nodes, without TCP's headers. A pod has joined when it has read the map. Three quarters of the pods leave at once, and the slowest counts.",
-			cases: []preset{fleets("12,24"), fleets("48"), fleets("100")}, // 48 pods alone can fill two slow cores
+			cases: []preset{fleets("12,24"), fleets("48"), fleets("100")},
 		},
 		{
 			name: "sparse", cases: []preset{sparseWrites(etcdUnwatched)}, seconds: 3, warmup: 4,
