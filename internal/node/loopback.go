@@ -41,7 +41,11 @@ func (n *Node) userKeyAdvice() string {
 
 // keyRefusal returns an error if a peer has another key, or only one of the two has a key.
 func (n *Node) keyRefusal() error {
-	conflicts := n.peers.Gossip().Conflicts()
+	g := n.peers.Gossip()
+	if g == nil {
+		return nil
+	}
+	conflicts := g.Conflicts()
 	i := slices.IndexFunc(conflicts, func(c gossip.Conflict) bool { return c.Kind == gossip.OtherKey })
 	if i < 0 {
 		return nil
