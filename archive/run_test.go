@@ -232,7 +232,7 @@ func TestIdleCluster(t *testing.T) {
 		r.archive(archive.Options{})
 		r.archiveOn(1, new(memstore.Store), archive.Options{}) // two archives must not keep each other busy
 		r.count(c, 2*second)
-		time.Sleep(time.Minute)
+		time.Sleep(2 * time.Minute) // a round of digests follows the last change
 		for minute := range 3 {
 			requests := r.store.Requests()
 			for range 60 {

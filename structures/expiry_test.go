@@ -170,8 +170,8 @@ func TestKeptLeasesShareCommits(t *testing.T) {
 		}
 		wantExpiry(t, m, services[len(services)-1].key, ttl, ttl+time.Second)
 		before := m.Position().Index()
-		time.Sleep(ttl)
-		rig.Equal(t, m.Position().Index(), before)
+		time.Sleep(3 * time.Minute)
+		rig.Equal(t, m.Position().Index(), before+2) // one round of digests
 	})
 }
 

@@ -97,6 +97,10 @@ func (w *world) reader(i int, s id.Structure) *reader {
 					commits = nil
 					continue
 				}
+				if c == nil {
+					_, _ = r.sub.Consume() // no commit follows before that; the provider's empty state replaces nothing
+					continue
+				}
 				r.mu.Lock()
 				r.lines = append(r.lines, string(c))
 				r.mu.Unlock()
