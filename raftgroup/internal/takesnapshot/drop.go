@@ -48,6 +48,10 @@ func (t *taking) prepareDrop(view *grouppb.TakeSnapshotResponse) (nodes []id.Nod
 			nodes = append(nodes, n.ID)
 		}
 	}
+	// A node that lacked its replica because the group had just removed it is asked again, as an outsider.
+	maps.DeleteFunc(t.checked, func(node id.Node, cause error) bool {
+		return errors.Is(cause, api.ErrUnknownGroup) && !isMember(view, node)
+	})
 	if !t.dropping && slices.ContainsFunc(nodes, func(node id.Node) bool { return !t.isChecked(node) }) {
 		return nodes, "nodes to fetch the snapshot"
 	}

@@ -18,15 +18,16 @@ func TestDropOlderWaitsForEveryLiveNode(t *testing.T) {
 		firstDrop time.Duration // of the first node
 		isNamed   bool
 	}{
-		"a member catches up":               {member{holdsAt: 8 * s}, 8 * s, false},
-		"a slow joiner":                     {member{seedsUntil: 50 * s, receivesUntil: 50 * s, joinsAt: 51 * s, holdsAt: 55 * s}, 55 * s, false},
-		"a stalled joiner":                  {member{seedsUntil: never, joinsAt: never}, fetchPatience, true},
-		"a removed replica":                 {member{joinsAt: never, holdsAt: never}, patience, true},
-		"a node without a replica":          {member{joinsAt: never, isEmpty: true}, 0, false},
-		"a node of 0.14 without a replica":  {member{joinsAt: never, isOld: true}, 0, false},
-		"a silent node that is no member":   {member{joinsAt: never, silent: true}, patience, false},
-		"a member that has crashed":         {member{dead: true}, 0, true},
-		"a member whose node has shut down": {member{dead: true, saidFarewell: true}, 0, false},
+		"a member catches up":                {member{holdsAt: 8 * s}, 8 * s, false},
+		"a slow joiner":                      {member{seedsUntil: 50 * s, receivesUntil: 50 * s, joinsAt: 51 * s, holdsAt: 55 * s}, 55 * s, false},
+		"a stalled joiner":                   {member{seedsUntil: never, joinsAt: never}, fetchPatience, true},
+		"a removed replica":                  {member{joinsAt: never, holdsAt: never}, patience, true},
+		"a member that is removed meanwhile": {member{dropsAt: 5 * s, leavesAt: s}, 0, false},
+		"a node without a replica":           {member{joinsAt: never, isEmpty: true}, 0, false},
+		"a node of 0.14 without a replica":   {member{joinsAt: never, isOld: true}, 0, false},
+		"a silent node that is no member":    {member{joinsAt: never, silent: true}, patience, false},
+		"a member that has crashed":          {member{dead: true}, 0, true},
+		"a member whose node has shut down":  {member{dead: true, saidFarewell: true}, 0, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			g := &scriptedGroup{members: []member{{}, test.other}, drop: true}

@@ -34,6 +34,7 @@ type member struct {
 	hangs         bool          // likewise, and each lasts until its context ends
 	dead          bool          // likewise, and gossip knows that
 	joinsAt       time.Duration // it is no member before
+	leavesAt      time.Duration // unless zero, it is then removed, and has no replica
 	dropsAt       time.Duration // its older log is in use until then
 	erasesUntil   time.Duration // it then erases its WAL
 	stepsUntil    time.Duration // and makes progress with that
@@ -90,11 +91,11 @@ func (g *scriptedGroup) Call(ctx context.Context, to id.Node, method uint16, req
 	case method == wire.MethodPrefetch:
 		g.told.Store(to, true)
 		body = &grouppb.PrefetchResponse{Pending: m.pending, Received: uint64(min(elapsed, m.receivesUntil))}
-	case m.isOld && method == wire.MethodEntries:
+	case m.hasLeft(elapsed) && method == wire.MethodEntries, m.isOld && method == wire.MethodEntries:
 		return fail(api.ErrUnknownGroup)
 	case m.isOld:
 		return fail(wire.ErrRefused)
-	case m.isEmpty:
+	case m.isEmpty, m.hasLeft(elapsed):
 		body = m.answerDrop(elapsed)
 	case elapsed < m.seedsUntil:
 		body = &grouppb.TakeSnapshotResponse{Refusal: "it is joining"}
@@ -122,6 +123,8 @@ func (g *scriptedGroup) Call(ctx context.Context, to id.Node, method uint16, req
 	return grouplog.Marshal(&grouppb.Answer{Body: grouplog.Marshal(body)}), nil
 }
 
+func (m member) hasLeft(elapsed time.Duration) bool { return m.leavesAt > 0 && elapsed >= m.leavesAt }
+
 func (m member) answerDrop(elapsed time.Duration) *grouppb.TakeSnapshotResponse {
 	if elapsed < m.erasesUntil {
 		return &grouppb.TakeSnapshotResponse{Erasing: 1 + uint64(min(elapsed, m.stepsUntil)), Refusal: "it is erasing"}
@@ -132,7 +135,7 @@ func (m member) answerDrop(elapsed time.Duration) *grouppb.TakeSnapshotResponse 
 func (g *scriptedGroup) describe(held *grouppb.SnapshotRef) *grouppb.TakeSnapshotResponse {
 	view := &grouppb.TakeSnapshotResponse{Birth: 1, Index: 10, Commits: wantedRef.Commits, Announced: wantedRef, Held: held}
 	for i, m := range g.members {
-		isRemoved := m.saidFarewell && g.isDismissed.Load()
+		isRemoved := m.saidFarewell && g.isDismissed.Load() || m.hasLeft(time.Since(g.began))
 		if node := memberNode(i); time.Since(g.began) >= m.joinsAt && !isRemoved {
 			view.Members = append(view.Members, node[:])
 		}
