@@ -89,14 +89,14 @@ func (l *loader) loadSome(tx *bolt.Tx) error {
 			bucket = l.current(tx)
 			continue
 		}
-		key, err := l.readBytes(bolt.MaxKeySize)
+		key, err := l.readBytes() // a bucket's name may exceed MaxKeySize, and Put checks a key
 		if err != nil {
 			return err
 		}
 		var value []byte
 		switch kind {
 		case recordValue:
-			if value, err = l.readBytes(bolt.MaxValueSize); err == nil {
+			if value, err = l.readBytes(); err == nil {
 				l.sum += valueDigest(l.path(), key, value)
 				err = bucket.Put(key, value)
 			}
@@ -142,12 +142,12 @@ func (l *loader) enter(parent *bolt.Bucket, name []byte) (*bolt.Bucket, error) {
 	return bucket, bucket.SetSequence(sequence)
 }
 
-func (l *loader) readBytes(limit uint64) ([]byte, error) {
+func (l *loader) readBytes() ([]byte, error) {
 	length, err := binary.ReadUvarint(l.from)
 	if err != nil {
 		return nil, err
 	}
-	if length > limit {
+	if length > bolt.MaxValueSize {
 		return nil, errMalformed
 	}
 	data := make([]byte, length)

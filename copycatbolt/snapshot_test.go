@@ -102,6 +102,23 @@ func TestSnapshotKeepsAllWhateverThePageLayout(t *testing.T) {
 	}
 }
 
+// bbolt limits the length of a key, but not that of a bucket's name.
+func TestSnapshotKeepsALongBucketName(t *testing.T) {
+	path := tempPath(t)
+	plainUpdate(t, path, nil, func(tx *bolt.Tx) error {
+		b, err := tx.CreateBucket(bytes.Repeat([]byte("n"), bolt.MaxKeySize+1))
+		if err != nil {
+			return err
+		}
+		return b.Put([]byte("key"), []byte("value"))
+	})
+	content, m := plainContent(t, path), loneMachine(t, tempPath(t))
+	check(t, m.Restore(bytes.NewReader(snapshotOfFile(t, path))))
+	if m.content(t) != content {
+		t.Error("the restored content differs")
+	}
+}
+
 func TestDigestCoversSequences(t *testing.T) {
 	a, b := loneMachine(t, tempPath(t)), loneMachine(t, tempPath(t))
 	a.mustApply(t, 1, op{Key: "k", Value: "12"})

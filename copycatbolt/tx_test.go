@@ -139,7 +139,7 @@ func TestBadCallsReturnTheErrorsOfBbolt(t *testing.T) {
 		long := make([]byte, bolt.MaxKeySize+1)
 		wantError(t, b.Put(nil, nil), bolterrors.ErrKeyRequired)
 		wantError(t, b.Put(long, nil), bolterrors.ErrKeyTooLarge)
-		wantError(t, second(b.CreateBucket(long)), bolterrors.ErrKeyTooLarge)
+		check(t, second(b.CreateBucket(long))) // as in bbolt
 		wantError(t, second(b.CreateBucketIfNotExists(nil)), bolterrors.ErrBucketNameRequired)
 		wantError(t, tx.Cursor().Bucket().SetSequence(1), bolterrors.ErrIncompatibleValue)
 		wantError(t, tx.Cursor().Bucket().Put([]byte(MetaBucket), nil), errMetaName)

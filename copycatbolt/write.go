@@ -109,8 +109,6 @@ func (n *node) createBucket(name []byte) error {
 	switch old := n.lookup(name); {
 	case len(name) == 0:
 		return bolterrors.ErrBucketNameRequired
-	case len(name) > bolt.MaxKeySize: // bbolt allows it, but a snapshot with such a name cannot be loaded
-		return bolterrors.ErrKeyTooLarge
 	case isMetaBucket(n.path, name):
 		return errMetaName
 	case old.isBucket():
