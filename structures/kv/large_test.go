@@ -1,8 +1,10 @@
 package kv
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"iter"
 	"log/slog"
 	"runtime"
 	"slices"
@@ -91,7 +93,7 @@ func bytesPerEvent[T any](t *testing.T, stored string) uint64 {
 	m, record := &Map[T]{values: values}, kvstate.NewRecord(kvstate.Meta{}, []byte(stored))
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	check(t, errorOf(m.event(kvstate.Event{Before: record, After: record})))
+	check(t, errorOf(m.event(kvstate.Event{Before: record, After: record}).decode()))
 	runtime.ReadMemStats(&after)
 	return after.TotalAlloc - before.TotalAlloc
 }
@@ -102,6 +104,40 @@ func TestWatcherCopiesOnlyWhatItCanChange(t *testing.T) {
 	equal(t, bytesPerEvent[string](t, text)/size, 0)
 	equal(t, bytesPerEvent[[]byte](t, text)/size, 2)
 	equal(t, bytesPerEvent[document](t, `{"Text":"`+text+`"}`)/size, 2)
+}
+
+func TestLazyEventsCopyOnlyTheValuesThatTheLoopTakes(t *testing.T) {
+	const size, watchers = 1 << 20, 50
+	c := copycattest.StartCluster(t, 1, func(c *copycat.Config) { c.Logger = slog.New(slog.DiscardHandler) })
+	m := open[[]byte](t, c.Nodes[0])
+	first, second := bytes.Repeat([]byte("1"), size), bytes.Repeat([]byte("2"), size)
+	from := m.Watcher(Key("large"), 0).Revision() + 1
+	check(t, errorOf(m.Put(t.Context(), "large", first)))
+	check(t, errorOf(m.Put(t.Context(), "large", second)))
+
+	var before, after runtime.MemStats
+	var events []LazyEvent[[]byte]
+	runtime.ReadMemStats(&before)
+	for range watchers {
+		events = take(t, m.Watcher(Key("large"), from).LazyEvents(t.Context()), 2)
+	}
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > watchers*size/4 {
+		t.Errorf("%d watchers that took no value allocated %d bytes", watchers, allocated)
+	}
+
+	created, err := events[0].Old()
+	check(t, err)
+	equal(t, created == nil, true)
+	for range 2 { // the caller owns each result
+		old, err := events[1].Old()
+		check(t, err)
+		latest, err := events[1].New()
+		check(t, err)
+		equal(t, bytes.Equal(old.Value, first) && bytes.Equal(latest.Value, second), true)
+		clear(old.Value)
+		clear(latest.Value)
+	}
 }
 
 // scribbler decodes itself, and overwrites its input.
@@ -123,12 +159,13 @@ func TestDecodingMethodCannotAlterARecord(t *testing.T) {
 // BenchmarkPutBesideWatchers overwrites a value of 4 MiB that 50 watchers receive, on one node.
 func BenchmarkPutBesideWatchers(b *testing.B) {
 	text := strings.Repeat("v", 4<<20)
-	b.Run("string", func(b *testing.B) { putBesideWatchers(b, text) })
-	b.Run("bytes", func(b *testing.B) { putBesideWatchers(b, []byte(text)) })
-	b.Run("struct", func(b *testing.B) { putBesideWatchers(b, document{text}) })
+	b.Run("string", func(b *testing.B) { putBesideWatchers(b, text, (*Watcher[string]).Events) })
+	b.Run("bytes", func(b *testing.B) { putBesideWatchers(b, []byte(text), (*Watcher[[]byte]).Events) })
+	b.Run("struct", func(b *testing.B) { putBesideWatchers(b, document{text}, (*Watcher[document]).Events) })
+	b.Run("lazy", func(b *testing.B) { putBesideWatchers(b, []byte(text), (*Watcher[[]byte]).LazyEvents) })
 }
 
-func putBesideWatchers[T any](b *testing.B, value T) {
+func putBesideWatchers[T, E any](b *testing.B, value T, watch func(*Watcher[T], context.Context) iter.Seq2[E, error]) {
 	c := copycattest.StartCluster(b, 1, func(c *copycat.Config) { c.Logger = slog.New(slog.DiscardHandler) })
 	m := open[T](b, c.Nodes[0], WithMaxValueBytes(6<<20))
 	check(b, errorOf(m.Put(b.Context(), "large", value)))
@@ -136,7 +173,7 @@ func putBesideWatchers[T any](b *testing.B, value T) {
 	for b.Loop() {
 		var watchers sync.WaitGroup
 		for range 50 {
-			events := m.Watch(b.Context(), Key("large"), 0)
+			events := watch(m.Watcher(Key("large"), 0), b.Context())
 			watchers.Go(func() { take(b, events, 1) })
 		}
 		check(b, errorOf(m.Put(b.Context(), "large", value)))

@@ -167,7 +167,9 @@ func (r *trial) commit(cmd *kvpb.Command, want bool) {
 	check(r.t, err)
 	revision := r.model.revision
 	r.everywhere(func(m *Map[string]) {
-		if got := m.handle.ApplyCommit(c, [][]byte{data})[0].(*kvstate.Outcome); got.Applied != want || got.Revision != revision {
+		lent := slices.Clone(data)
+		defer clear(lent) // as the engine may, because the state machine borrows it
+		if got := m.handle.ApplyCommit(c, [][]byte{lent})[0].(*kvstate.Outcome); got.Applied != want || got.Revision != revision {
 			r.t.Fatalf("%v: got %+v, want %v at revision %d", cmd, got, want, revision)
 		}
 	})

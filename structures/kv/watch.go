@@ -3,46 +3,12 @@ package kv
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"iter"
 	"sync/atomic"
 
 	"github.com/copycat-replication/copycat/internal/structure/kvpb"
 	"github.com/copycat-replication/copycat/structures/internal/kvstate"
 )
-
-// EventType says how a key changed.
-type EventType uint8
-
-// The types of events.
-const (
-	EventPut    EventType = iota + 1
-	EventDelete           // a call removed the key
-	EventExpire           // the key's TTL or session ended
-)
-
-// String returns "put", "delete" or "expire".
-func (t EventType) String() string {
-	switch t {
-	case EventPut:
-		return "put"
-	case EventDelete:
-		return "delete"
-	case EventExpire:
-		return "expire"
-	}
-	return fmt.Sprintf("EventType(%d)", uint8(t))
-}
-
-// Event is one change of a key.
-type Event[T any] struct {
-	Type     EventType
-	Key      string
-	Revision uint64
-	Old      *Entry[T] // nil if the key did not exist
-	New      *Entry[T] // nil unless Type is EventPut
-}
 
 // Watch iterates over the changes in span from a revision on, in order and without gaps, and waits for
 // more. Revision 0 means the one after the local copy's at the time of this call.
@@ -96,10 +62,26 @@ func (w *Watcher[T]) Revision() uint64 {
 // stopped amid the events of one revision, the second begins with all of them.
 func (w *Watcher[T]) Events(ctx context.Context) iter.Seq2[Event[T], error] {
 	return func(yield func(Event[T], error) bool) {
+		for lazy, err := range w.LazyEvents(ctx) {
+			var event Event[T]
+			if err == nil {
+				event, err = lazy.decode()
+			}
+			if !yield(event, err) {
+				return
+			}
+		}
+	}
+}
+
+// LazyEvents is [Watcher.Events] for a loop that does not need both values of every event. It copies or decodes a value
+// only when the loop asks for it. Every error ends the loop.
+func (w *Watcher[T]) LazyEvents(ctx context.Context) iter.Seq2[LazyEvent[T], error] {
+	return func(yield func(LazyEvent[T], error) bool) {
 		for {
 			events, err := w.await(ctx)
 			if err != nil {
-				yield(Event[T]{}, w.m.handle.Wrap("watch", err))
+				yield(LazyEvent[T]{}, w.m.handle.Wrap("watch", err))
 				return
 			}
 			for len(events) > 0 && ctx.Err() == nil {
@@ -113,7 +95,7 @@ func (w *Watcher[T]) Events(ctx context.Context) iter.Seq2[Event[T], error] {
 }
 
 // deliver yields the first revision of events and returns the rest. more is false if the loop has stopped.
-func (w *Watcher[T]) deliver(events []kvstate.Event, yield func(Event[T], error) bool) (rest []kvstate.Event, more bool) {
+func (w *Watcher[T]) deliver(events []kvstate.Event, yield func(LazyEvent[T], error) bool) (rest []kvstate.Event, more bool) {
 	revision, more := events[0].Revision, true
 	candidates, rest := kvstate.SplitRevision(events, kvstate.Span(w.span))
 	for i := range candidates {
@@ -123,7 +105,7 @@ func (w *Watcher[T]) deliver(events []kvstate.Event, yield func(Event[T], error)
 		if !more {
 			return nil, false
 		}
-		more = yield(w.m.event(candidates[i]))
+		more = yield(w.m.event(candidates[i]), nil)
 	}
 	w.next.Store(revision + 1)
 	return rest, more
@@ -189,20 +171,6 @@ func since(h kvstate.History, newest, revision uint64) ([]kvstate.Event, error) 
 		return nil, &CompactedError{Revision: revision, Oldest: max(first, next)}
 	}
 	return kvstate.From(h.Events, revision), nil
-}
-
-func (m *Map[T]) event(e kvstate.Event) (Event[T], error) {
-	var failed error
-	decode := func(r kvstate.Record) *Entry[T] {
-		if r == kvstate.Absent {
-			return nil
-		}
-		entry, err := m.entry(e.Key, r)
-		failed = errors.Join(failed, err)
-		return &entry
-	}
-	out := Event[T]{Type: EventType(e.Kind), Key: e.Key, Revision: e.Revision, Old: decode(e.Before), New: decode(e.After)}
-	return out, failed
 }
 
 // SetHistory sets, for all handles, how many events the map retains for watches and [Map.ViewAt], and
