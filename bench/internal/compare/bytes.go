@@ -42,14 +42,14 @@ func (l largeLoad) inProcesses(api string, entrants []entrant, flags ...string) 
 
 // largeChanges enters the best peers for each interface.
 func largeChanges() (cases []preset) {
-	keyed := variant(copycat, "key", "-key")
+	keyed, owning := variant(copycat, "key", "-key"), variant(copycat, "owns its changes", "-own")
 	for _, l := range largeLoads {
 		logs, maps := []entrant{ours, keyed, l.hashicorp()}, []entrant{ours, keyed, plain(etcd)}
 		if l.bytes < 1<<20 { // NATS's limit for a message with its headers
 			maps = append(maps, plain(nats))
 		}
 		cases = append(cases,
-			l.inProcesses("Propose", logs, "-blocking"),
+			l.inProcesses("Propose", []entrant{ours, owning, keyed, l.hashicorp()}, "-blocking"),
 			l.inProcesses("channels", logs),
 			l.preset("Put", maps, "-blocking", "-proposers", "all", "-call", "put"))
 	}

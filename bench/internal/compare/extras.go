@@ -52,6 +52,10 @@ func extras(o *options) []scenario {
 			cases: []preset{fleets("12,24"), fleets("48"), fleets("100")},
 		},
 		{
+			name: "keys", cases: []preset{keysIn(64), keysIn(1000)}, seconds: 6, warmup: 3,
+			about: "1,000 keys with one outstanding change each, spread over few structures or with a structure each, on three nodes in one process.",
+		},
+		{
 			name: "sparse", cases: []preset{sparseWrites(etcdUnwatched)}, seconds: 3, warmup: 4,
 			about: "Many structures, each written every three seconds, on three nodes in one process. CPU time includes what the nodes use when idle.",
 		},
@@ -60,6 +64,13 @@ func extras(o *options) []scenario {
 		all[i].extra = true
 	}
 	return all
+}
+
+func keysIn(structures int) preset {
+	return preset{
+		name: fmt.Sprintf("1000 keys in %d structures", structures), flags: outstanding(1000, "-structures", strconv.Itoa(structures)),
+		entrants: []entrant{ours}, structures: structures,
+	}
 }
 
 func intoBolt(name string, keys ...string) preset {

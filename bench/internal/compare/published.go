@@ -24,7 +24,7 @@ func published() []scenario {
 		},
 		{
 			name: "bytes", cases: largeChanges(), seconds: 3, warmup: 2, dir: "/dev/shm",
-			about: "Large changes with the files in memory, with and without a cluster key. The peers send clear text. Proposals and channels have a process for each node. Puts go to a map of 32 MiB, on three nodes in one process.",
+			about: "Large changes with the files in memory, with and without a cluster key. The peers send clear text. The state machine of Propose borrows its changes, unless the column says otherwise. Proposals and channels have a process for each node. Puts go to a map of 32 MiB, on three nodes in one process.",
 		},
 		{
 			name: "bytes-disk", partOf: "bytes", cases: largeChangesOnDisk(), seconds: 3, warmup: 3,

@@ -35,6 +35,7 @@ func command(s *settings) *cli.Command {
 			f.Uint64Var(&s.snapshotEntries, "snapshot-entries", 0, "a snapshot is due after that many `commits`; 0: the default")
 			f.Uint64Var(&s.snapshotBytes, "snapshot-bytes", 0, "a snapshot is due after that many `bytes` of commits; 0: the default")
 			cli.Choice(f, &s.api, "api", "`how` all subscribe: channels, handle (channels with confirmations), or machine (a StateMachine that CopyCat calls)", apiChannels, apiHandle, apiMachine)
+			f.BoolVar(&s.ownsChanges, "own", false, "a state machine gets its own copy of each change, as channels do, instead of borrowing it")
 			f.BoolVar(&s.detached, "detached", false, "create the structures without subscriptions; for -measure idle")
 			cli.Choice(f, &s.handles, "handles", "open ready-made structures of this `kind`, or all kinds in turn, in place of subscriptions; for -measure idle", kindNames()...)
 			f.BoolVar(&s.down, "down", false, "shut one node down before the warm-up; for -measure idle")
@@ -62,6 +63,7 @@ type settings struct {
 	openChannels                   openChannels
 	encrypt, archive, singlePort   bool
 	key, detached, down            bool
+	ownsChanges                    bool
 	handles                        string // "", allKinds or a kind's name
 	beside                         string // "", or what goes on there: besideStuck and its like
 	besideBytes                    int64
@@ -85,6 +87,9 @@ func (s *settings) String() string {
 	}
 	if s.api == apiMachine {
 		parts = append(parts, "subscriptions with a state machine")
+	}
+	if s.ownsChanges {
+		parts = append(parts, "state machines own their changes")
 	}
 	if s.encrypt {
 		parts = append(parts, "encrypted")

@@ -37,12 +37,13 @@ const (
 
 // cluster is a CopyCat of several nodes in this process, under load.
 type cluster struct {
-	load  *load.Load
-	nodes []copycat.CopyCat
-	api   string
-	ids   []*copycat.ID
-	subs  []*subscriber // structure*seats + seat
-	done  chan struct{} // closed: the system closes
+	load        *load.Load
+	nodes       []copycat.CopyCat
+	api         string
+	ownsChanges bool
+	ids         []*copycat.ID
+	subs        []*subscriber // structure*seats + seat
+	done        chan struct{} // closed: the system closes
 
 	neighbours []*neighbour
 	handles    []handle // kept, so that their memory counts
@@ -67,7 +68,7 @@ func (s *settings) open(ctx context.Context, dir string, l *load.Load) (_ load.S
 	}
 	ctx, cancel := context.WithTimeout(ctx, startTimeout+time.Duration(l.Plan().Structures)*startEach)
 	defer cancel()
-	c := &cluster{load: l, api: s.api, openChannels: s.openChannels, done: make(chan struct{}), subs: make([]*subscriber, l.Plan().Structures*l.Plan().Seats())}
+	c := &cluster{load: l, api: s.api, ownsChanges: s.ownsChanges, openChannels: s.openChannels, done: make(chan struct{}), subs: make([]*subscriber, l.Plan().Structures*l.Plan().Seats())}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, c.Close())

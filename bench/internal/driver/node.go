@@ -61,7 +61,7 @@ func (s *settings) join(ctx context.Context, place *remote.Place, l *load.Load) 
 		return nil, err
 	}
 	c := &cluster{
-		load: l, api: s.api, openChannels: s.openChannels, nodes: []copycat.CopyCat{node}, ids: make([]*copycat.ID, l.Plan().Structures),
+		load: l, api: s.api, ownsChanges: s.ownsChanges, openChannels: s.openChannels, nodes: []copycat.CopyCat{node}, ids: make([]*copycat.ID, l.Plan().Structures),
 		subs: make([]*subscriber, l.Plan().Structures*l.Plan().Seats()), done: make(chan struct{}),
 	}
 	defer func() {
