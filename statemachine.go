@@ -4,6 +4,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/copycat-replication/copycat/internal/ability"
 	engine "github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -29,7 +30,7 @@ type StateMachine interface {
 	//
 	// The state machine owns the bytes of each change, and may keep or modify them. It must not keep the outer slice,
 	// which CopyCat reuses. Small changes share allocations of up to 14 KiB, and one change that you keep holds its
-	// whole allocation in memory. So copy the bytes that you keep for long.
+	// whole allocation in memory. So copy the bytes that you keep for long. A [ChangeBorrower] gets no copy of its own.
 	//
 	// Apply cannot refuse a change, because the change is committed already. If you skip a change that you do not know,
 	// return an error from Capture until the next Restore, because another version of the program may have applied it.
@@ -70,6 +71,19 @@ type StateSizer interface {
 	// and often: keep a running total. A negative result means unknown.
 	StateSize() int64
 }
+
+// ChangeBorrower is a StateMachine that neither keeps nor modifies the bytes of a change. It receives the log's own
+// bytes instead of a copy, which saves CPU time with large changes.
+//
+// CopyCat reuses those bytes for other data once Apply, ApplyCommit or ApplyCommits has returned. So the state and the
+// results must not refer to them, and no other goroutine may read them later. A decoder that works in place, or whose
+// result points into its input, breaks that rule. CheckStateMachine in package copycattest tests it.
+type ChangeBorrower interface {
+	// BorrowsChanges only marks the type. CopyCat never calls it.
+	BorrowsChanges()
+}
+
+var _ ability.Borrower = ChangeBorrower(nil)
 
 // Position identifies one call to a state machine: the cluster, the structure and its incarnation, the
 // log entry, and the call within that entry. That of a FeedEvent, or of a TypedMachine's change, may be

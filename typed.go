@@ -98,6 +98,7 @@ func (m TypedMachine[S, C, R]) newCopy() *typed.Copy[S, C, R] {
 	}
 	_, spec.StateIsJSON = spec.StateCodec.(JSONCodec[S])
 	_, spec.ChangeIsJSON = spec.ChangeCodec.(JSONCodec[C])
+	spec.ChangeIsDefault = m.ChangeCodec == nil
 	return typed.NewCopy(spec)
 }
 

@@ -13,7 +13,8 @@ import (
 type changeCodec[C any] struct {
 	codec  copycat.Codec[C]
 	isJSON bool
-	isOwn  bool // of the program
+	// runsOwnCode says that decoding calls the program, which may keep or modify the bytes.
+	runsOwnCode bool
 }
 
 // newChangeCodec takes the argument of WithCodec, or nil.
@@ -24,7 +25,11 @@ func newChangeCodec[C any](option any) (changeCodec[C], error) {
 	}
 	codec = cmp.Or(codec, copycat.DefaultCodec[C]())
 	_, isJSON := codec.(copycat.JSONCodec[C])
-	return changeCodec[C]{codec: codec, isJSON: isJSON, isOwn: fits}, nil
+	runsOwnCode := fits
+	if isJSON {
+		runsOwnCode = roundtrip.HasUnmarshaler[C]()
+	}
+	return changeCodec[C]{codec: codec, isJSON: isJSON, runsOwnCode: runsOwnCode}, nil
 }
 
 // encode refuses a change that the program cannot decode, which would stop all its copies.
@@ -42,11 +47,13 @@ func (c changeCodec[C]) encode(change C) ([]byte, error) {
 	return data, nil
 }
 
+// decode neither keeps nor modifies data, which is borrowed from the log and may be decoded again.
 func (c changeCodec[C]) decode(data []byte) (C, error) {
-	if c.isOwn {
-		data = bytes.Clone(data) // the codec may work in place, and the change may be decoded again
+	input := data
+	if c.runsOwnCode {
+		input = bytes.Clone(data)
 	}
-	change, err := c.codec.Decode(data)
+	change, err := c.codec.Decode(input)
 	if err != nil || !c.isJSON {
 		return change, err
 	}

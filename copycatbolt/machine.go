@@ -40,6 +40,7 @@ var _ interface {
 	copycat.Durable
 	copycat.DataOwner
 	copycat.BatchApplier
+	copycat.ChangeBorrower
 	copycat.Digester
 	copycat.StateSizer
 } = (*machine)(nil)
@@ -49,6 +50,9 @@ func newMachine(r *replica, resumeAt copycat.Position, refuse func(error)) *mach
 	m.loaded.Store(!resumeAt.IsZero())
 	return m
 }
+
+// BorrowsChanges holds because only the overlay and bbolt's transaction refer to a change, and both end within ApplyCommits.
+func (*machine) BorrowsChanges() {}
 
 func (m *machine) AppliedPosition() (copycat.Position, error) { return m.resumeAt, nil }
 

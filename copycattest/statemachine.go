@@ -61,7 +61,8 @@ const (
 //   - a Restore that keeps something of the state before, or that takes half a snapshot
 //     for a whole one;
 //   - a state machine that is of no use any more after a snapshot was given up;
-//   - use of the slice that holds the changes after Apply has returned.
+//   - use of the slice that holds the changes after Apply has returned;
+//   - a [copycat.ChangeBorrower] that modifies the bytes of a change, or uses them after Apply has returned.
 //
 // It takes less than a second where Apply is quick, and so does not see what depends on the
 // time of day in seconds or more. That is found in a bubble of [testing/synctest], if create
@@ -326,8 +327,14 @@ func (c *check[M]) apply(m M, from, to int) (results []any, err error) {
 			err = c.stopped(m, fmt.Errorf("its Apply panicked at one of these changes: %q: %v\n%s", c.history[from:to], r, debug.Stack()))
 		}
 	}()
+	lent := slices.Clone(changes)
 	if results, err = deliver(m, uint64(from+1), changes); err != nil {
 		return nil, c.stopped(m, fmt.Errorf("its ApplyCommits failed at one of these changes: %q: %w", c.history[from:to], err))
+	}
+	if _, borrows := any(m).(copycat.ChangeBorrower); borrows {
+		if err := c.takeBack(lent, from); err != nil {
+			return nil, err
+		}
 	}
 	results = slices.Clone(results)
 	for i := range changes {
@@ -338,6 +345,20 @@ func (c *check[M]) apply(m M, from, to int) (results []any, err error) {
 		return nil, fmt.Errorf("its Apply returned %d results of %d changes", len(results), to-from)
 	}
 	return append(results, make([]any, to-from-len(results))...), nil
+}
+
+// takeBack overwrites the changes that a ChangeBorrower has applied, with other bytes each time. Copies that have kept them then differ.
+func (c *check[M]) takeBack(lent [][]byte, from int) error {
+	for i, change := range lent {
+		if want := c.history[from+i]; !bytes.Equal(change, want) {
+			return fmt.Errorf("it is a ChangeBorrower, but its Apply has modified the change %q", want)
+		}
+		filler := fmt.Appendf(nil, "%d: Apply has returned, and a ChangeBorrower has kept these bytes. ", c.random.Uint32())
+		for rest := change; len(rest) > 0; {
+			rest = rest[copy(rest, filler):]
+		}
+	}
+	return nil
 }
 
 // stopped judges a failure that would end the subscription.

@@ -169,6 +169,10 @@ func unmarshals(t reflect.Type) bool {
 	return slices.ContainsFunc(unmarshalers, reflect.PointerTo(t).Implements)
 }
 
+// HasUnmarshaler reports whether any part of T has its own method for decoding JSON or text. Such a method may keep or
+// modify its input, which encoding/json itself never does.
+func HasUnmarshaler[T any]() bool { return holds(reflect.TypeFor[T](), unmarshals) }
+
 func marshals(t reflect.Type) bool { return isMarshaler(reflect.PointerTo(t)) }
 
 func isMarshaler(t reflect.Type) bool { return slices.ContainsFunc(marshalers, t.Implements) }

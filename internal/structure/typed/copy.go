@@ -33,6 +33,7 @@ type Spec[S, C, R any] struct {
 	Digest                    func(state *S) []byte
 	DiscardUnknown            bool
 	StateIsJSON, ChangeIsJSON bool // that codec is copycat.JSONCodec
+	ChangeIsDefault           bool // that codec is copycat.DefaultCodec
 }
 
 // Copy is one subscriber's state.
@@ -43,6 +44,8 @@ type Copy[S, C, R any] struct {
 	state S
 
 	initial bool // state is what Initial returned
+
+	decodeOnlyReads bool // the codec of changes neither keeps nor modifies its input
 
 	mayShare bool           // a result can refer to the state
 	awaited  awaitedChanges // empty unless mayShare
@@ -55,6 +58,7 @@ type Copy[S, C, R any] struct {
 }
 
 var (
+	_ ability.Borrower  = (*Copy[int, int, int])(nil)
 	_ ability.Dropper   = (*Copy[int, int, int])(nil)
 	_ ability.Discarder = (*Copy[int, int, int])(nil)
 )
@@ -69,6 +73,9 @@ func (m *Copy[S, C, R]) losses() *roundtrip.Losses {
 // HasDiscarded implements ability.Discarder.
 func (m *Copy[S, C, R]) HasDiscarded() bool { return m.discarded.Dropped() != nil }
 
+// BorrowsChanges implements ability.Borrower: see decode.
+func (*Copy[S, C, R]) BorrowsChanges() {}
+
 // NewCopy returns a copy with the initial state.
 func NewCopy[S, C, R any](spec Spec[S, C, R]) *Copy[S, C, R] {
 	if spec.Initial == nil {
@@ -79,7 +86,9 @@ func NewCopy[S, C, R any](spec Spec[S, C, R]) *Copy[S, C, R] {
 		m.json, m.stateShape = roundtrip.NewStateCodec(m.state), roundtrip.ShapeOf[S]()
 	}
 	if spec.ChangeIsJSON {
-		m.changeShape = roundtrip.ShapeOf[C]()
+		m.changeShape, m.decodeOnlyReads = roundtrip.ShapeOf[C](), !roundtrip.HasUnmarshaler[C]()
+	} else {
+		m.decodeOnlyReads = spec.ChangeIsDefault
 	}
 	return m
 }
@@ -111,7 +120,7 @@ func (m *Copy[S, C, R]) Encode(change C) ([]byte, error) {
 		data = []byte{}
 	}
 	if !m.spec.ChangeIsJSON { // JSONCodec.Encode has decoded it already
-		_, err = m.decode(bytes.Clone(data)) // a codec may work in place
+		_, err = m.decode(data)
 	}
 	return data, err
 }
@@ -140,7 +149,11 @@ func (m *Copy[S, C, R]) View(ctx context.Context, needsComplete bool, read func(
 	return nil
 }
 
+// decode neither keeps nor modifies data. The program's own code may do both, so it gets a copy.
 func (m *Copy[S, C, R]) decode(data []byte) (C, error) {
+	if !m.decodeOnlyReads {
+		data = bytes.Clone(data)
+	}
 	change, err := m.spec.ChangeCodec.Decode(data)
 	if err != nil {
 		err = fmt.Errorf("%w: decode change: %w", fault.ErrCodec, err)
@@ -164,14 +177,13 @@ func (m *Copy[S, C, R]) ApplyCommit(c api.Commit, changes [][]byte) []any {
 		if c.Position = call; i < len(changes)-1 {
 			c.Position = raftgroup.ChangePosition(call, uint32(i+1))
 		}
-		isAwaited := m.awaited.has(data) // first, because a codec may work in place
 		change, err := m.decode(data)
 		m.losses().NoteChange(c.First, data, m.changeShape, err)
 		r := Result[R]{Err: err}
 		if err == nil {
 			r.Value, r.Err = m.spec.Apply(&m.state, change, c), m.CheckComplete()
 		}
-		if isAwaited { // now, because the next change may alter what the result refers to
+		if m.awaited.has(data) { // now, because the next change may alter what the result refers to
 			r.Value = roundtrip.Clone(r.Value)
 		}
 		results[i] = r
