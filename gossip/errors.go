@@ -26,6 +26,8 @@ var (
 	// ErrDuplicateNode says that another running process has this node's ID: one of
 	// the two runs on a copy of the other's data directory.
 	ErrDuplicateNode = errors.New("two processes have one node ID")
+	// ErrDialOutUnsupported says that a voting node cannot serve a node that only dials out.
+	ErrDialOutUnsupported = errors.New("it runs release 0.15, which cannot serve a node that only dials out")
 	// ErrClosed says that this Gossip is closed or was left.
 	ErrClosed = errors.New("gossip is closed")
 	// ErrVersion says that a message or a node speaks a newer major version of

@@ -84,7 +84,7 @@ func (g *Gossip) moveTo(address netip.AddrPort) {
 	}
 	g.staying <- struct{}{}
 	defer func() { <-g.staying }()
-	if g.ctx.Err() != nil || g.tracker.hasLeft() {
+	if g.ctx.Err() != nil || g.isOutside() {
 		return
 	}
 	list, err := g.newMemberlist(address, g.lists+1)
@@ -108,7 +108,7 @@ func (g *Gossip) leaveFormer() {
 			return
 		case former := <-g.contacts.former:
 			_ = g.pause(g.ctx, g.timing.tick/2) // until it is known who the members are
-			if g.tracker.hasLeft() {
+			if g.isOutside() {
 				return
 			}
 			duplicate, displaced := g.moveFrom(former)
@@ -172,7 +172,7 @@ func (g *Gossip) tellOfMove(member netip.AddrPort, former *net.TCPAddr, everyone
 	for range moveAttempts {
 		found, err := g.scoutAs(ctx, member.String(), true)
 		switch {
-		case err != nil || found.cluster != g.cluster() || found.holds == g.address() || g.tracker.hasLeft():
+		case err != nil || found.cluster != g.cluster() || found.holds == g.address() || g.isOutside():
 			return err
 		case found.holds.String() == former.String():
 			if err = g.farewell(ctx, former, member); err == nil && !everyone {

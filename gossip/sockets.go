@@ -52,7 +52,7 @@ type Network interface {
 // sockets is a memberlist transport over UDP and TCP.
 type sockets struct {
 	network   Network
-	tcp       net.Listener
+	tcp       net.Listener   // nil if the node only dials out
 	udp       net.PacketConn // may be nil with a single port
 	streamed  *packetStreams // for nodes with a single port
 	forwarder *forwarder     // likewise
@@ -131,7 +131,9 @@ func newSockets(network *routes, tcp net.Listener, udp net.PacketConn, at netip.
 	s.streamed = &packetStreams{ctx: s.ctx, routes: network, queues: make(map[netip.AddrPort]*outbound)}
 	s.forwarder = newForwarder(s.streamed, s.deliver)
 	s.streamed.deliver = s.forwarder.receive
-	s.readers.Go(s.accept)
+	if tcp != nil {
+		s.readers.Go(s.accept)
+	}
 	if udp != nil {
 		s.readers.Go(s.receive)
 	}
@@ -254,7 +256,10 @@ func (s *sockets) dial(ctx context.Context, a memberlist.Address, timeout time.D
 // has let go of all of them. memberlist still reads the channels meanwhile.
 func (s *sockets) Shutdown() error {
 	s.stop()
-	err := s.tcp.Close()
+	var err error
+	if s.tcp != nil {
+		err = s.tcp.Close()
+	}
 	if s.udp != nil {
 		err = errors.Join(err, s.udp.Close())
 	}

@@ -26,7 +26,7 @@ type Environment struct {
 	Wall      func() time.Time // the time of day; nil: time.Now
 	Entropy   io.Reader        // for a new node's ID; nil: crypto/rand
 
-	LevelsBehind       uint32 // the node advertises a feature level that much lower, as an earlier release does
+	LevelsBehind       uint32 // the node advertises a feature level that much lower, and serves no node that dials out, like an earlier release
 	SlowClockThreshold int    // see raftgroup.Config; 0: its default
 	LogCacheBytes      int64  // see wal.Options.CacheBytes; 0: a share of the memory budget
 }

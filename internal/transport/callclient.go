@@ -40,7 +40,7 @@ type callClient struct {
 
 func newCallClient(p *peer, c *conn) *callClient {
 	live := newLiveness(&p.t.cfg, time.Now())
-	c.live = live
+	c.live, live.keepAlive = live, p.keepAlive()
 	return &callClient{
 		peer: p, conn: c, live: live,
 		wake: make(chan struct{}, 1), broken: make(chan struct{}), pending: make(map[uint64]chan result),

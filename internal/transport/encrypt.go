@@ -72,6 +72,9 @@ func clientTLS(cfg *tls.Config, host string) *tls.Config {
 	if cfg.ServerName != "" {
 		return cfg
 	}
+	if host == "" {
+		return withoutName(cfg)
+	}
 	cfg = cfg.Clone()
 	cfg.ServerName = host
 	return cfg

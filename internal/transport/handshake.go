@@ -31,6 +31,7 @@ type identity struct {
 
 	address, floor, candidate uint64 // for a dialer's hello
 	unwatched                 bool   // a stall of this handshake starts no check of the paths
+	secured                   bool   // the dialer must use exactly these credentials: see Secured
 }
 
 // remoteNode is what a handshake has found out about the other side.

@@ -9,6 +9,8 @@ import (
 // of use. It knows no clock: every method is told the time.
 type liveness struct {
 	interval, stall, idle time.Duration
+	// keepAlive is the time between the pings of an unused connection; 0: there are none. It is set before the first call.
+	keepAlive time.Duration
 
 	mu       sync.Mutex
 	used     time.Time // last use
@@ -44,6 +46,16 @@ func (l *liveness) useLocked(now time.Time) {
 	l.used, l.dirty = now, true
 }
 
+// hurry makes a ping due at once, unless one is unanswered.
+func (l *liveness) hurry(now time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.owed {
+		l.pinged = time.Time{}
+		l.useLocked(now)
+	}
+}
+
 // verdict is what liveness asks for.
 type verdict int
 
@@ -69,14 +81,20 @@ func (l *liveness) check(now time.Time, busy bool) (v verdict, number uint64) {
 		}
 	case l.dirty:
 		if l.sequence == 0 || now.Sub(l.pinged) >= l.interval {
-			l.sequence++
-			l.pinged, l.owed, l.dirty = now, true, false
-			return sendPing, l.sequence
+			return l.pingLocked(now)
 		}
 	case now.Sub(l.used) >= l.idle:
 		return shutIdle, 0
+	case l.keepAlive > 0 && now.Sub(l.pinged) >= l.keepAlive:
+		return l.pingLocked(now)
 	}
 	return carryOn, 0
+}
+
+func (l *liveness) pingLocked(now time.Time) (_ verdict, number uint64) {
+	l.sequence++
+	l.pinged, l.owed, l.dirty = now, true, false
+	return sendPing, l.sequence
 }
 
 // giveUpAtLocked is when an unanswered ping ends the patience. The answer may
@@ -135,6 +153,8 @@ func (l *liveness) wait(now time.Time, busy bool) time.Duration {
 		next = l.giveUpAtLocked()
 	case l.owed || l.dirty || busy:
 		next = again
+	case l.keepAlive > 0 && l.pinged.Add(l.keepAlive).Before(next):
+		next = l.pinged.Add(l.keepAlive)
 	}
 	return max(next.Sub(now), 0)
 }

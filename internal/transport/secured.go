@@ -65,10 +65,11 @@ func (t *Transport) dialer(use purpose) (*identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	if t.cfg.Security.Key == security.Accepting && use != purposeSecuredCalls {
+	me.secured = use == purposeSecuredCalls
+	if t.cfg.Security.Key == security.Accepting && !me.secured {
 		me.key = nil
 	}
-	if t.cfg.Security.TLS != security.Accepting || use == purposeSecuredCalls {
+	if t.cfg.Security.TLS != security.Accepting || me.secured {
 		me.tls = me.credentials.outbound
 	}
 	return me, nil

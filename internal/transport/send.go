@@ -52,6 +52,9 @@ func (t *Transport) locate(to id.Node) (*peer, error) {
 	if to == t.cfg.Node {
 		return nil, fmt.Errorf("%w: %s is this node", ErrUnknownNode, to)
 	}
+	if p := t.findPeer(to); p != nil && p.control.Load() != nil {
+		return t.ensurePeer(to)
+	}
 	if _, ok := t.cfg.Resolve(to); !ok {
 		return nil, fmt.Errorf("%w: %s", ErrUnknownNode, to)
 	}

@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -103,7 +104,7 @@ func (p *peer) holdSpare(ctx context.Context, c *conn, patience time.Duration) (
 		return false
 	}
 	for pinged := true; ; {
-		wait := p.t.cfg.IdleTimeout / 2
+		wait := cmp.Or(p.keepAlive(), p.t.cfg.IdleTimeout/2)
 		if pinged {
 			wait = patience
 		}

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"time"
 )
 
 // CheckInboundTLS returns why a transport with this configuration and without a Key cannot
@@ -49,6 +50,55 @@ func serverTLS(user *tls.Config, hasKey bool) *tls.Config {
 	return c
 }
 
+// withoutName returns the configuration for a handshake with a node that only dials out, and so has no name. Its chain
+// is verified as if it had dialed, and the handshake that follows checks its node ID.
+func withoutName(user *tls.Config) *tls.Config {
+	if user.InsecureSkipVerify {
+		return user
+	}
+	c := user.Clone()
+	c.InsecureSkipVerify, c.VerifyPeerCertificate = true, nil
+	c.VerifyConnection = func(s tls.ConnectionState) (err error) {
+		s.VerifiedChains, err = verifyChain(s.PeerCertificates, user.RootCAs, user.Time)
+		if err != nil && user.ClientCAs != nil {
+			s.VerifiedChains, err = verifyChain(s.PeerCertificates, user.ClientCAs, user.Time)
+		}
+		if err != nil {
+			return &tls.CertificateVerificationError{UnverifiedCertificates: s.PeerCertificates, Err: err}
+		}
+		if user.VerifyPeerCertificate != nil {
+			var raw [][]byte
+			for _, certificate := range s.PeerCertificates {
+				raw = append(raw, certificate.Raw)
+			}
+			err = user.VerifyPeerCertificate(raw, s.VerifiedChains)
+		}
+		if err == nil && user.VerifyConnection != nil {
+			err = user.VerifyConnection(s)
+		}
+		return err
+	}
+	return c
+}
+
+// verifyChain accepts the certificate of a client or of a server, under any name. now may be nil.
+func verifyChain(presented []*x509.Certificate, roots *x509.CertPool, now func() time.Time) ([][]*x509.Certificate, error) {
+	if len(presented) == 0 {
+		return nil, errors.New("it has none")
+	}
+	opts := x509.VerifyOptions{
+		Roots: roots, Intermediates: x509.NewCertPool(),
+		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
+	}
+	if now != nil {
+		opts.CurrentTime = now()
+	}
+	for _, intermediate := range presented[1:] {
+		opts.Intermediates.AddCert(intermediate)
+	}
+	return presented[0].Verify(opts)
+}
+
 // authenticating returns a copy of c that verifies client certificates. With optional, it
 // requires none that c does not.
 func authenticating(c *tls.Config, optional bool) *tls.Config {
@@ -68,20 +118,7 @@ func authenticating(c *tls.Config, optional bool) *tls.Config {
 	roots, now, next := c.RootCAs, c.Time, c.VerifyConnection
 	c.VerifyPeerCertificate = nil // a server without ClientAuth never called it
 	c.VerifyConnection = func(s tls.ConnectionState) error {
-		if len(s.PeerCertificates) == 0 {
-			return errors.New("the connecting node has no certificate")
-		}
-		opts := x509.VerifyOptions{
-			Roots: roots, Intermediates: x509.NewCertPool(),
-			KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
-		}
-		if now != nil {
-			opts.CurrentTime = now()
-		}
-		for _, intermediate := range s.PeerCertificates[1:] {
-			opts.Intermediates.AddCert(intermediate)
-		}
-		if _, err := s.PeerCertificates[0].Verify(opts); err != nil {
+		if _, err := verifyChain(s.PeerCertificates, roots, now); err != nil {
 			return fmt.Errorf("certificate of the connecting node: %w", err)
 		}
 		if next != nil {

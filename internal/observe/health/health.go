@@ -58,26 +58,27 @@ type Facts struct {
 	LogWait   time.Duration // of a pending write
 	Syncs     SyncTimes
 
-	Nodes              []gossip.Node // all that gossip knows
-	Peers              []gossip.Node // the others that are alive and not leaving
-	Fork               *datadir.Fork
-	AwaitsOtherSite    bool             // the node has restarted, and does not know whether the other site has been promoted
-	PromotedPeer       id.Node          // it has told of a promotion that this node has yet to follow
-	Expected           []gossip.Node    // Nodes with the lost ones, and without the removed ones
-	Succeeded          []id.Node        // those of Expected in whose place another data directory runs
-	Voters             []placement.Node // the live nodes that may vote
-	Preference         peers.Preference
-	Sites              sites.Risk
-	Pair               sites.Pair
-	Probes             map[id.Node]ProbeResult
-	Rehearsals         map[id.Node]ProbeResult // of the credentials that this node does not send yet
-	UndialedBy         id.Node                 // a peer that answers this node, while no node dials this one
-	ListenerFault      error                   // why the program's listener accepts nothing
-	Relayed            []transport.Relayed
-	Degraded           []transport.Degraded
-	UDPFaults          []gossip.UDPFault
-	GossipConflicts    []gossip.Conflict
-	TransportConflicts []transport.Conflict
+	Nodes               []gossip.Node // all that gossip knows
+	Peers               []gossip.Node // the others that are alive and not leaving
+	Fork                *datadir.Fork
+	AwaitsOtherSite     bool             // the node has restarted, and does not know whether the other site has been promoted
+	PromotedPeer        id.Node          // it has told of a promotion that this node has yet to follow
+	Expected            []gossip.Node    // Nodes with the lost ones, and without the removed ones
+	Succeeded           []id.Node        // those of Expected in whose place another data directory runs
+	Voters              []placement.Node // the live nodes that may vote
+	Preference          peers.Preference
+	Sites               sites.Risk
+	Pair                sites.Pair
+	Probes              map[id.Node]ProbeResult
+	Rehearsals          map[id.Node]ProbeResult // of the credentials that this node does not send yet
+	UndialedBy          id.Node                 // a peer that answers this node, while no node dials this one
+	UnreachableHostname error                   // why the node only dials out although it has a Hostname
+	ListenerFault       error                   // why the program's listener accepts nothing
+	Relayed             []transport.Relayed
+	Degraded            []transport.Degraded
+	UDPFaults           []gossip.UDPFault
+	GossipConflicts     []gossip.Conflict
+	TransportConflicts  []transport.Conflict
 
 	Archive archiving.Status
 

@@ -24,6 +24,9 @@ const (
 
 	addressRemedy = "set Hostname and the advertised ports to an address at which the other nodes reach this one, " +
 		`and open or forward those ports; see "Networks", docs/operations/networks.md`
+	dialsOutRemedy = "leave Hostname unset if the node is meant to dial out; otherwise " + addressRemedy
+	// DialOutRemedy is the remedy of gossip.ErrDialOutUnsupported.
+	DialOutRemedy  = "upgrade all voting nodes first, or set Hostname to an address at which they reach this node"
 	listenerRemedy = "keep Config.Listener open until Shutdown; if it has ended, restart the node with a new one"
 	// addressFirstRemedy replaces the remedy of a condition that follows from address_unreachable.
 	addressFirstRemedy = "first make this node reachable at its Hostname, because the other nodes answer on connections that they dial"
@@ -93,7 +96,17 @@ func (f *Facts) self() gossip.Node {
 func (f *Facts) blameAddress(found []Condition) []Condition {
 	self := f.self()
 	blame := Condition{Kind: condition.AddressUnreachable}
-	switch {
+	if f.UnreachableHostname != nil { // the node is served, so this explains no other condition
+		found = append(found, Condition{
+			Kind: blame.Kind, Severity: condition.Warning, Remedy: dialsOutRemedy,
+			Cause: fmt.Errorf("%w: this node only dials out: %w", fault.ErrUnreachable, f.UnreachableHostname),
+		})
+	}
+	switch unsupported := gossip.CheckDialOut(f.Peers); {
+	case self.DialsOut && unsupported != nil:
+		blame.Remedy, blame.Cause = DialOutRemedy, fmt.Errorf("%w: %w", fault.ErrUnreachable, unsupported)
+	case self.DialsOut:
+		return found
 	case f.ListenerFault != nil:
 		blame.Remedy = listenerRemedy
 		blame.Cause = fmt.Errorf("%w: the program's Listener accepts no connections: %w", fault.ErrUnreachable, f.ListenerFault)

@@ -47,18 +47,22 @@ func TestAdviceOfAnUnreachableNode(t *testing.T) {
 	t.Parallel()
 	self, peer := gossip.Node{ID: id.Node{1}, Alive: true, Transport: "192.0.2.1:11983", Address: "192.0.2.1:12983"}, id.Node{2}
 	nodes, leaving := []gossip.Node{self}, []gossip.Node{{ID: self.ID, Left: true}}
+	dialingOut := []gossip.Node{{ID: self.ID, Alive: true, NonVoting: true, DialsOut: true}}
 	for name, c := range map[string]struct {
 		facts         Facts
 		want, refused string
 	}{
-		"a lost catalog":    {Facts{NoCatalog: true}, "restore a backup", "Hostname"},
-		"missing lists":     {Facts{Nodes: nodes, NoCatalog: true, Unlisted: 1}, self.Address, "restore a backup"},
-		"no catalog":        {Facts{Nodes: nodes, NoCatalog: true, UndialedBy: peer}, "critical address_unreachable", "no live node"},
-		"no quorum":         {Facts{Nodes: nodes, Groups: []*api.GroupStatus{{QuorumLost: true}}, UndialedBy: peer}, self.Transport, "recover"},
-		"no consequence":    {Facts{Nodes: nodes, UndialedBy: peer}, "warning address_unreachable", "critical"},
-		"a node that left":  {Facts{Nodes: leaving, NoCatalog: true, UndialedBy: peer}, "no_catalog", condition.AddressUnreachable},
-		"a closed listener": {Facts{Nodes: nodes, ListenerFault: errors.New("mux closed"), UndialedBy: peer}, "mux closed", "Hostname"},
-		"a balancer of TCP": {Facts{UDPFaults: []gossip.UDPFault{{Node: peer}}}, "SinglePort", "critical"},
+		"a lost catalog":        {Facts{NoCatalog: true}, "restore a backup", "Hostname"},
+		"missing lists":         {Facts{Nodes: nodes, NoCatalog: true, Unlisted: 1}, self.Address, "restore a backup"},
+		"no catalog":            {Facts{Nodes: nodes, NoCatalog: true, UndialedBy: peer}, "critical address_unreachable", "no live node"},
+		"no quorum":             {Facts{Nodes: nodes, Groups: []*api.GroupStatus{{QuorumLost: true}}, UndialedBy: peer}, self.Transport, "recover"},
+		"no consequence":        {Facts{Nodes: nodes, UndialedBy: peer}, "warning address_unreachable", "critical"},
+		"a node that left":      {Facts{Nodes: leaving, NoCatalog: true, UndialedBy: peer}, "no_catalog", condition.AddressUnreachable},
+		"a closed listener":     {Facts{Nodes: nodes, ListenerFault: errors.New("mux closed"), UndialedBy: peer}, "mux closed", "Hostname"},
+		"a wrong Hostname":      {Facts{Nodes: dialingOut, UnreachableHostname: errors.New("no route")}, "warning address_unreachable", "critical"},
+		"a node that dials out": {Facts{Nodes: dialingOut, NoCatalog: true, UndialedBy: peer}, "no_catalog", condition.AddressUnreachable},
+		"an older voting node":  {Facts{Nodes: dialingOut, Peers: []gossip.Node{{ID: peer, Alive: true}}}, DialOutRemedy, "forward those ports"},
+		"a balancer of TCP":     {Facts{UDPFaults: []gossip.UDPFault{{Node: peer}}}, "SinglePort", "critical"},
 		"one address twice": {Facts{
 			NoCatalog: true, GossipConflicts: []gossip.Conflict{{Kind: gossip.SameAddress, Err: errors.New("the same")}},
 		}, "warning wrong_node", "restore a backup"},
