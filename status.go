@@ -21,9 +21,10 @@ type Status struct {
 	NodeName    string // see Config.NodeName
 	ClusterID   string
 	Incarnation uint64 // how often this data directory was started
-	// CopyCatAddress and GossipAddress are host:port, as others are told.
+	// CopyCatAddress and GossipAddress are host:port, as others are told. Both are empty if DialsOut is set.
 	CopyCatAddress string
 	GossipAddress  string
+	DialsOut       bool // the node only dials out: see Config.NonVoting
 	DataDir        string
 	DataCenter     string
 	Rack           string
@@ -105,6 +106,7 @@ type NodeStatus struct {
 	Alive          bool
 	Leaving        bool      // it has said that it leaves in order, or has left
 	NonVoting      bool      // see Config.NonVoting
+	DialsOut       bool      // it only dials out, and has no addresses
 	Drained        bool      // by copycat drain
 	Since          time.Time // when Alive changed last
 	FeatureLevel   uint32    // that its release supports
@@ -213,7 +215,7 @@ func (a api) status(conditions []health.Condition) Status {
 	self := a.node.Self()
 	s := Status{
 		NodeID: self.NodeID, NodeName: self.Name, ClusterID: self.ClusterID, Incarnation: self.Incarnation,
-		CopyCatAddress: self.Address, GossipAddress: self.GossipAddress,
+		CopyCatAddress: self.Address, GossipAddress: self.GossipAddress, DialsOut: self.DialsOut,
 		DataDir: self.DataDir, DataCenter: self.DataCenter, Rack: self.Rack, Storage: a.node.StorageHealth(),
 		WrongCluster: a.node.Peers().Gossip().WrongCluster(), Leaving: a.node.Leaving(),
 	}
@@ -253,7 +255,7 @@ func (a api) nodeStatuses() (all []NodeStatus) {
 	for _, o := range a.node.Peers().Gossip().Nodes() {
 		all = append(all, NodeStatus{
 			NodeID: o.ID.String(), NodeName: o.Name, CopyCatAddress: o.Transport, GossipAddress: o.Address,
-			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Left, NonVoting: o.NonVoting, Drained: o.Drained, Since: o.Since,
+			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Left, NonVoting: o.NonVoting, DialsOut: o.DialsOut, Drained: o.Drained, Since: o.Since,
 			FeatureLevel: max(o.Version, 1) - 1,
 		})
 	}
@@ -337,7 +339,7 @@ func nodeNames(members map[id.Replica]id.Node) []string {
 func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 	out := nodestatus.Status{
 		Version: nodestatus.Version, NodeID: s.NodeID, Name: s.NodeName, ClusterID: s.ClusterID, Incarnation: s.Incarnation,
-		Address: s.CopyCatAddress, Gossip: s.GossipAddress, DataDir: s.DataDir, DataCenter: s.DataCenter, Rack: s.Rack,
+		Address: s.CopyCatAddress, Gossip: s.GossipAddress, DialsOut: s.DialsOut, DataDir: s.DataDir, DataCenter: s.DataCenter, Rack: s.Rack,
 		Storage: nodestatus.Text(s.Storage), WrongCluster: nodestatus.Text(s.WrongCluster), Leaving: s.Leaving, LeaveWaits: s.LeaveWaits, Nodes: []nodestatus.Node{}, Structures: []nodestatus.Structure{},
 	}
 	out.Conditions = health.Wire(conditions)
@@ -348,7 +350,7 @@ func wireStatus(s Status, conditions []health.Condition) nodestatus.Status {
 	for _, o := range s.Nodes {
 		out.Nodes = append(out.Nodes, nodestatus.Node{
 			NodeID: o.NodeID, Name: o.NodeName, Address: o.CopyCatAddress, Gossip: o.GossipAddress,
-			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Leaving, NonVoting: o.NonVoting, Drained: o.Drained, Since: o.Since,
+			DataCenter: o.DataCenter, Rack: o.Rack, Alive: o.Alive, Leaving: o.Leaving, NonVoting: o.NonVoting, DialsOut: o.DialsOut, Drained: o.Drained, Since: o.Since,
 			Level: new(o.FeatureLevel),
 		})
 	}

@@ -83,6 +83,16 @@ func (s *Simulation) Isolate(node int) {
 	s.c.Isolate(s.check(node))
 }
 
+// MoveBehindNAT puts a node behind a router of its own: nobody can dial the node, and its open connections are
+// silently lost. Each further call gives the router a new address, with the same effect. Heal does not undo it.
+//
+// Only a NonVoting node works there. Clear its Hostname, as a program behind NAT does. With a Hostname, the node is
+// cut off until its next Start, which falls back to dialing out.
+func (s *Simulation) MoveBehindNAT(node int) {
+	s.t.Helper()
+	s.c.MoveBehindNAT(s.check(node))
+}
+
 // Heal restores all links. Latencies stay.
 func (s *Simulation) Heal() { s.c.Heal() }
 

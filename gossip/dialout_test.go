@@ -100,6 +100,9 @@ func TestNodeThatDialsOutIsKnownOnlyFromItsControlConnections(t *testing.T) {
 			if len(g.Holders(ours.Group.Structure)) != 1 || len(g.Holders(theirs.Group.Structure)) != 1 {
 				p.t.Errorf("%s lacks a replica", g.config.BindAddress)
 			}
+			if got := g.Stats().DialingOut; got != 1 {
+				p.t.Errorf("%s counts %d nodes that dial out", g.config.BindAddress, got)
+			}
 			if members := g.list.Load().NumMembers(); g != pod && members != len(all) {
 				p.t.Errorf("the memberlist of %s has %d nodes", g.config.BindAddress, members)
 			}

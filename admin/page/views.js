@@ -237,7 +237,7 @@ function nodeRow(node, status, label) {
     cell("State", badge(node.state), node.leaving && badge("leaving"), node.drained && badge("drained"), node.non_voting && badge("non-voting"), note(node.reason)),
     cell("Version", node.feature_level === undefined ? "–" : `level ${node.feature_level}`, note(node.version)),
     cell("Location", node.data_center ? `${node.data_center} / ${node.rack}` : "–"),
-    cell("Address", html("code", {}, node.address || "–")),
+    cell("Address", node.dials_out ? "dials out" : html("code", {}, node.address || "–")),
     numberCell("Round trip", node.id === status.seen_from ? "this node" : node.rtt_ms ? millis(node.rtt_ms) : "–"),
     numberCell("Free disk", node.free_bytes ? bytes(node.free_bytes) : "–"),
     numberCell("Certificate expires", certificate(node, status.at)),

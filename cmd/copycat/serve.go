@@ -125,6 +125,9 @@ func parseServe(flags *flag.FlagSet, args []string) (*serveOptions, error) {
 
 func readyLine(s copycat.Status, page, probes string) string {
 	line := fmt.Sprintf("ready id=%s cluster=%s gossip=%s copycat=%s", s.NodeID, s.ClusterID, s.GossipAddress, s.CopyCatAddress)
+	if s.DialsOut {
+		line = fmt.Sprintf("ready id=%s cluster=%s dials-out=true", s.NodeID, s.ClusterID)
+	}
 	if page != "" {
 		line += " http=" + page
 	}

@@ -31,6 +31,7 @@ type Status struct {
 	Incarnation  uint64                `json:"incarnation"`
 	Address      string                `json:"address"`
 	Gossip       string                `json:"gossip_address"`
+	DialsOut     bool                  `json:"dials_out,omitempty"`
 	DataDir      string                `json:"data_dir"`
 	Name         string                `json:"name,omitempty"`
 	DataCenter   string                `json:"data_center"`
@@ -116,6 +117,7 @@ type Node struct {
 	Alive      bool      `json:"alive"`
 	Leaving    bool      `json:"leaving,omitempty"`
 	NonVoting  bool      `json:"non_voting,omitempty"`
+	DialsOut   bool      `json:"dials_out,omitempty"`
 	Drained    bool      `json:"drained,omitempty"`
 	Since      time.Time `json:"since"` // when alive changed last
 	// Level is its feature level, or nil if that is unknown.

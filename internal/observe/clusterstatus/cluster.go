@@ -88,6 +88,7 @@ type Node struct {
 	ReasonCode reason.Code `json:"reason_code,omitempty"`
 	Leaving    bool        `json:"leaving,omitempty"`
 	NonVoting  bool        `json:"non_voting,omitempty"`
+	DialsOut   bool        `json:"dials_out,omitempty"` // it has no Address
 	Drained    bool        `json:"drained,omitempty"`
 	Replicas   int         `json:"replicas"`
 	Leaders    int         `json:"leaders"`

@@ -154,6 +154,7 @@ func (m *Meters) metrics(s Sources, groups iter.Seq[*api.GroupStatus]) []metric 
 
 		{name: "nodes", help: "Nodes of the cluster that gossip knows, dead ones included.", value: float64(nodes.Nodes)},
 		{name: "nodes_alive", help: "Those of them that are alive.", value: float64(nodes.Alive)},
+		{name: "nodes_dialing_out", help: "Live nodes that only dial out.", value: float64(nodes.DialingOut)},
 		{name: "gossip_health", help: "0 is well; more: this node is slow to answer others.", value: float64(nodes.Health)},
 
 		{name: "replicas", help: "Replicas on this node, the catalog's included.", value: replicas},

@@ -61,7 +61,7 @@ func (v *Surveyor) Collect(life context.Context) (clusterstatus.Survey, error) {
 		rtt, _ := v.Transport.RTT(o.ID)
 		return clusterstatus.Peer{Report: report, Err: err, Node: clusterstatus.Node{
 			ID: o.ID.String(), Name: o.Name, DataCenter: o.DataCenter, Rack: o.Rack, Address: o.Transport,
-			Leaving: o.Left, NonVoting: o.NonVoting, Drained: o.Drained, Millis: clusterstatus.Millis(rtt),
+			Leaving: o.Left, NonVoting: o.NonVoting, DialsOut: o.DialsOut, Drained: o.Drained, Millis: clusterstatus.Millis(rtt),
 			Level: levelOf(o), GossipAddress: o.Address,
 		}}
 	})

@@ -18,23 +18,24 @@ type pipe struct {
 	from, to string        // hosts
 	sent     *atomic.Int64 // bytes on that link
 
-	mu       sync.Mutex
-	changed  chan struct{} // closed and replaced when anything below changes
-	chunks   []chunk
-	size     int // bytes in chunks
-	latency  time.Duration
-	held     bool // the link is cut: what was written waits
-	quality  Quality
-	dice     *dice
-	small    bool // see vnet.SmallSegment
-	lastAt   time.Time
-	ended    bool // the writer has closed
-	endAt    time.Time
-	deaf     bool // the reader has closed
-	reset    bool
-	readBy   time.Time
-	writeBy  time.Time
-	capacity int
+	mu        sync.Mutex
+	changed   chan struct{} // closed and replaced when anything below changes
+	chunks    []chunk
+	size      int // bytes in chunks
+	latency   time.Duration
+	held      bool // the link is cut: what was written waits
+	forgotten bool // by a router, so it stays held
+	quality   Quality
+	dice      *dice
+	small     bool // see vnet.SmallSegment
+	lastAt    time.Time
+	ended     bool // the writer has closed
+	endAt     time.Time
+	deaf      bool // the reader has closed
+	reset     bool
+	readBy    time.Time
+	writeBy   time.Time
+	capacity  int
 
 	packets, retransmits uint32
 }

@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -79,7 +80,7 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	for {
 		n.mu.Lock()
 		out, back := n.stateLocked(h.name, host), n.stateLocked(host, h.name)
-		cut, wait, changed := out.cut || back.cut, out.latency+back.latency, n.changed
+		cut, wait, changed := out.cut || back.cut || n.routers[host] != "" && host != h.name, out.latency+back.latency, n.changed
 		n.mu.Unlock()
 		if cut {
 			select {
@@ -118,7 +119,7 @@ func (h *Host) connect(to, address string, small bool) (net.Conn, error) {
 	if l == nil {
 		return nil, fmt.Errorf("dial %s: %w", address, syscall.ECONNREFUSED)
 	}
-	local := addressOf(from, strconv.Itoa(n.freePortLocked()))
+	local := addressOf(cmp.Or(n.routers[from], from), strconv.Itoa(n.freePortLocked()))
 	out, back := newPipe(from, to, Window), newPipe(to, from, Window)
 	for _, p := range []*pipe{out, back} {
 		link := n.stateLocked(p.from, p.to)

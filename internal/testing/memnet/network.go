@@ -23,7 +23,8 @@ type Network struct {
 	listeners map[string]*listener
 	conns     map[*conn]struct{}
 	sockets   map[string]*socket
-	off       map[string]bool // hosts without power
+	off       map[string]bool   // hosts without power
+	routers   map[string]string // the public address of each host behind NAT
 	nextPort  int
 	changed   chan struct{} // closed and replaced when links change
 
@@ -60,6 +61,7 @@ func NewSeeded(seed uint64) *Network {
 		conns:     make(map[*conn]struct{}),
 		sockets:   make(map[string]*socket),
 		off:       make(map[string]bool),
+		routers:   make(map[string]string),
 		changed:   make(chan struct{}),
 	}
 }
@@ -212,7 +214,7 @@ func (n *Network) applyLocked(match func(*pipe) bool) {
 		for _, p := range []*pipe{c.out, c.in} { // the writer of c.in may have closed
 			if match(p) {
 				l := n.stateLocked(p.from, p.to)
-				p.update(func() { p.held, p.latency, p.quality = l.cut, l.latency, l.quality })
+				p.update(func() { p.held, p.latency, p.quality = l.cut || p.forgotten, l.latency, l.quality })
 			}
 		}
 	}

@@ -62,6 +62,7 @@ func (s *socket) WriteTo(b []byte, address net.Addr) (int, error) {
 	n.sent.Add(int64(len(b)))
 	n.mu.Lock()
 	link, receiver := n.stateLocked(s.host.name, to.Addr().String()), n.sockets[to.String()]
+	link.cut = link.cut || n.routers[to.Addr().String()] != ""
 	n.mu.Unlock()
 	link.sent.Add(int64(len(b)))
 	if receiver != nil && !link.cut && !link.quality.NoDatagrams && !link.quality.loses(len(b)) && !link.dice.drops(link.quality) {

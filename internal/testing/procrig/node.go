@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -49,6 +50,9 @@ type Node struct {
 	Env    []string
 	// NonVoting and Bootstrap are those of its next processes' Config.
 	NonVoting, Bootstrap bool
+	// DialsOut gives its next processes a Hostname that nobody reaches, so that they fall back to dialing out. Without
+	// one they would listen, because their peers are on loopback.
+	DialsOut bool
 	// Credentials are the key and certificate files of its next processes.
 	Credentials copycat.CredentialFiles
 	// SinglePort is Config.SinglePort of its next processes.
@@ -231,6 +235,9 @@ func (n *Node) TryStart() error {
 		DataDir: n.Dir, DataCenter: n.DataCenter, NonVoting: n.NonVoting, Credentials: n.Credentials, SinglePort: n.SinglePort, SecurityMode: n.SecurityMode,
 		JoinTimeout: cmp.Or(n.JoinTimeout, time.Minute).String(), SnapshotEntries: r.opt.SnapshotEntries,
 		Bootstrap: n.Bootstrap, Insecure: r.opt.Insecure, ReplaceAfter: r.opt.ReplaceAfter, History: r.historyFile(n.Number, p.number), Stalls: r.stallsFile(n.Number, p.number), Node: n.Number, Process: p.number,
+	}
+	if n.DialsOut {
+		q.Hostname, q.JoinTimeout = n.back.ip[:strings.LastIndex(n.back.ip, ".")]+".254", "10s" // no node of the rig is there
 	}
 	if n.SinglePort {
 		q.CopyCatPort = q.GossipPort // the one front that forwards UDP too

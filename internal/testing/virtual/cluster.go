@@ -104,8 +104,14 @@ type machine struct {
 	busy     bool // an injected fault owns the machine
 }
 
-// Host returns a machine's first IP address. It is from the range for documentation, and no socket is opened on it.
-func Host(i int) string { return fmt.Sprint("192.0.2.", i+1) }
+// Host returns a machine's first IP address. It is from the range for documentation, or beyond MaxNodes from that for
+// benchmarks. No socket is opened on it.
+func Host(i int) string {
+	if i >= MaxNodes {
+		return fmt.Sprintf("198.18.%d.%d", i/MaxNodes, 1+i%MaxNodes)
+	}
+	return fmt.Sprint("192.0.2.", i+1)
+}
 
 // found starts all nodes, and waits until they know one another.
 func (c *Cluster) found(opt Options) {
@@ -182,7 +188,9 @@ func (c *Cluster) Add(configure func(i int, cfg *copycat.Config)) int {
 	defer c.mu.Unlock()
 	c.machines = append(c.machines, m)
 	c.publishLocked(m)
-	c.applyCutsLocked()
+	if len(c.cuts) > 0 {
+		c.applyCutsLocked()
+	}
 	return i
 }
 

@@ -29,6 +29,18 @@ func (c *Cluster) Cut(a, b int) (heal func()) {
 	return c.CutWhere(link(a, b), func(from, to int) bool { return from == a && to == b || from == b && to == a })
 }
 
+// MoveBehindNAT puts machines behind one router with a new public address. See memnet.Network.SetRouter.
+func (c *Cluster) MoveBehindNAT(machines ...int) {
+	c.mu.Lock()
+	public := fmt.Sprint("203.0.113.", 1+c.moves%MaxNodes) // a range for documentation
+	c.moves++
+	c.mu.Unlock()
+	for _, i := range machines {
+		c.Note("move node %d behind NAT at %s", i, public)
+		c.Net.SetRouter(c.address(i), public)
+	}
+}
+
 // Heal ends all cuts.
 func (c *Cluster) Heal() {
 	c.Note("heal all links")

@@ -30,6 +30,7 @@ func TestFleets(t *testing.T) {
 		p.choose(0.4, []string{"wan", "cluster-key", "fast-failover", "reopen", "read-delay"})
 		p.choose(0.2, []string{"alter", "move-leader", "drain", "jobs", "snapshot"})
 		p.choose(0.25, []string{"isolate", "link", "split", "one-way", "reset", "packet-loss", "restart", "kill", "crash", "leave"})
+		p.force(p.rand("nat").IntN(2) == 0, "dial-out", "new-router-address")
 		p.force(true, strings.FieldsFunc(*with, isComma)...)
 		p.force(false, strings.FieldsFunc(*without, isComma)...)
 		run(t, p)

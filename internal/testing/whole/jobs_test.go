@@ -2,6 +2,7 @@ package whole
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/copycat-replication/copycat"
@@ -22,6 +23,7 @@ func startJob(ctx context.Context, c *client) (machine int, started bool) {
 	i := c.c.Add(func(i int, cfg *copycat.Config) {
 		c.configure(i, cfg)
 		cfg.NonVoting, cfg.BootstrapExpect = true, 0
+		c.configurePorts(c.rand(fmt.Sprint("ports of ", i)), i, cfg)
 		for server := range c.voters {
 			cfg.PeersToContact = append(cfg.PeersToContact, c.c.Process(server).Node.Status().GossipAddress)
 		}

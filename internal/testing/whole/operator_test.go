@@ -218,11 +218,12 @@ func (w *world) nodeChanges() []virtual.Fault {
 			if w.healthy() {
 				c.Stop(s.Node)
 				r := w.rand("ports after " + c.Process(s.Node).Name)
-				c.Reconfigure(s.Node, func(cfg *copycat.Config) { w.ports.configure(r, s.Node, cfg) })
+				c.Reconfigure(s.Node, func(cfg *copycat.Config) { w.configurePorts(r, s.Node, cfg) })
 				virtual.Sleep(ctx, 3*second)
 				c.Restart(s.Node)
 			}
 		}},
+		{Name: "new-router-address", Inject: newRouterAddress},
 		{Name: "absence", Inject: w.stayAway},
 		{Name: "resize", Inject: w.resize},
 		{Name: "leave", Inject: w.leave},

@@ -120,6 +120,10 @@ func newPlan(seed uint64) *plan {
 		p.choose(0.22, names)
 	}
 	p.force(p.rand("cache").IntN(5) == 0, "no-cache") // every read of a log misses the cache
+	if p.rand("nat").IntN(3) == 0 {                   // pods and jobs only dial out, and their routers change addresses
+		p.force(true, "dial-out", "non-voter")
+		p.force(p.mode != maintenance, "new-router-address")
+	}
 	if p.on["founding-faults"] {
 		p.force(true, "bootstrap-expect")
 	}
@@ -195,7 +199,7 @@ func (p *plan) configure(node int, cfg *copycat.Config) {
 	cfg.NodeName, cfg.DataCenter = fmt.Sprint("n", node), p.dataCenter(node)
 	cfg.NonVoting = node >= p.voters && node < p.nodes()
 	cfg.ReplaceAfter = p.replaceAfter()
-	p.ports.configure(p.rand(fmt.Sprint("ports of ", node)), node, cfg)
+	p.configurePorts(p.rand(fmt.Sprint("ports of ", node)), node, cfg)
 	cfg.SnapshotEntries = virtual.Pick[uint64](p.rand("snapshots"), fewestSnapshotEntries, 40, 200, 0)
 	if p.on["bulk"] || p.on["flood"] { // with a lower count, no snapshot is optional, and a flood takes hundreds
 		cfg.SnapshotEntries = 0

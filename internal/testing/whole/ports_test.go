@@ -1,6 +1,7 @@
 package whole
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 
@@ -21,6 +22,23 @@ const (
 
 func drawPorts(r *rand.Rand) ports {
 	return virtual.Pick(r, twoPorts, twoPorts, twoPorts, singlePorts, namedPorts, mixedPorts)
+}
+
+// configurePorts lets two of three NonVoting nodes dial out, the first among them, if the plan has such nodes.
+func (p *plan) configurePorts(r *rand.Rand, node int, cfg *copycat.Config) {
+	p.ports.configure(r, node, cfg)
+	if p.on["dial-out"] && cfg.NonVoting && (node-p.voters)%3 != 2 {
+		cfg.Hostname = ""
+	}
+}
+
+// newRouterAddress strikes all nodes that dial out.
+func newRouterAddress(_ context.Context, c *virtual.Cluster, _ virtual.Strike) {
+	for _, p := range c.Running() {
+		if p.Node.Status().DialsOut {
+			c.MoveBehindNAT(p.Index)
+		}
+	}
 }
 
 func (p ports) configure(r *rand.Rand, node int, cfg *copycat.Config) {

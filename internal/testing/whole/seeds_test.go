@@ -38,6 +38,17 @@ func TestSeeds(t *testing.T) {
 
 func isComma(r rune) bool { return r == ',' }
 
+// TestEveryWorkloadBehindNAT runs every structure on a pod that only dials out.
+func TestEveryWorkloadBehindNAT(t *testing.T) {
+	long.Only(t)
+	t.Parallel()
+	p := fixedPlan(1, 3, 20*time.Second, "non-voter", "dial-out", "new-router-address", "cluster-key", "encryption", "handles", "crash")
+	for _, w := range workloads {
+		p.force(true, w.name)
+	}
+	run(t, p)
+}
+
 func TestEveryWorkload(t *testing.T) {
 	t.Parallel()
 	p := fixedPlan(1, 3, 15*time.Second, "encryption", "hasty", "handles", "backup", "replace", "isolate", "crash")

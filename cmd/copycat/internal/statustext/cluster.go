@@ -50,7 +50,7 @@ func printNodeStates(out *display.Printer, c clusterstatus.Cluster, names cluste
 		if upgradeMatters(c.Upgrade) {
 			state += ", feature level " + display.Number(n.Level)
 		}
-		out.Row(nodeCell(n.ID, n.Name, names), display.Known(n.DataCenter), display.Known(n.Address), n.Replicas, n.Leaders, state)
+		out.Row(nodeCell(n.ID, n.Name, names), display.Known(n.DataCenter), addressCell(n.Address, n.DialsOut), n.Replicas, n.Leaders, state)
 	}
 }
 
@@ -58,8 +58,18 @@ func printNodeStates(out *display.Printer, c clusterstatus.Cluster, names cluste
 func PrintClusterNodes(out *display.Printer, nodes []clusterstatus.Node) {
 	out.Row("DATA CENTER", "NODE", "NAME", "ADDRESS", "REPLICAS", "LEADERS", "LEVEL", "VERSION", "STATE")
 	for _, n := range nodes {
-		out.Row(display.Known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), display.Known(n.Address), n.Replicas, n.Leaders, display.Number(n.Level), cmp.Or(n.Version, "-"), nodeState(n))
+		out.Row(display.Known(n.DataCenter), n.ID, cmp.Or(n.Name, "-"), addressCell(n.Address, n.DialsOut), n.Replicas, n.Leaders, display.Number(n.Level), cmp.Or(n.Version, "-"), nodeState(n))
 	}
+}
+
+// dialsOut stands for the address of a node that has none.
+const dialsOut = "dials out"
+
+func addressCell(address string, isDialingOut bool) string {
+	if isDialingOut {
+		return dialsOut
+	}
+	return display.Known(address)
 }
 
 func nodeState(n clusterstatus.Node) string {

@@ -129,7 +129,7 @@ func printPeers(out *display.Printer, s nodestatus.Status, upgrading bool) {
 		if upgrading {
 			state += ", feature level " + display.Number(n.Level)
 		}
-		out.Row(nodeCell(n.NodeID, n.Name, unique), display.Known(n.DataCenter), display.Known(n.Address), state)
+		out.Row(nodeCell(n.NodeID, n.Name, unique), display.Known(n.DataCenter), addressCell(n.Address, n.DialsOut), state)
 	}
 }
 

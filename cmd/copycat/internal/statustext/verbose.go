@@ -22,7 +22,11 @@ import (
 
 // printStatus prints everything that a node knows, for -verbose.
 func printStatus(out *display.Printer, s nodestatus.Status) {
-	out.Line("node     %s (start %d)\ncluster  %s\nplace    %s / %s\naddress  %s, gossip %s", s.NodeID, s.Incarnation, s.ClusterID, display.Printable(s.DataCenter), display.Printable(s.Rack), s.Address, s.Gossip)
+	addresses := s.Address + ", gossip " + s.Gossip
+	if s.DialsOut {
+		addresses = dialsOut
+	}
+	out.Line("node     %s (start %d)\ncluster  %s\nplace    %s / %s\naddress  %s", s.NodeID, s.Incarnation, s.ClusterID, display.Printable(s.DataCenter), display.Printable(s.Rack), addresses)
 	if s.Name != "" {
 		out.Line("name     %s", display.Printable(s.Name))
 	}
@@ -48,6 +52,9 @@ func printStatus(out *display.Printer, s nodestatus.Status) {
 		return cmp.Or(cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.NodeID, b.NodeID))
 	})
 	for _, n := range nodes {
+		if n.DialsOut {
+			n.Address = dialsOut
+		}
 		out.Row(n.DataCenter, n.NodeID, n.Rack, yes(n.Alive), display.Number(n.Level), n.Address+quotedName(n)+remark(n))
 	}
 	printPlaces(out, s)

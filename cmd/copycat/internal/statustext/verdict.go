@@ -85,7 +85,7 @@ func GossipedNodes(s nodestatus.Status) (nodes []clusterstatus.Node) {
 	for _, n := range s.Nodes {
 		node := clusterstatus.Node{
 			ID: n.NodeID, Name: n.Name, DataCenter: n.DataCenter, Address: n.Address, GossipAddress: n.Gossip,
-			NonVoting: n.NonVoting, Leaving: n.Leaving, Drained: n.Drained, State: clusterstatus.Up,
+			NonVoting: n.NonVoting, DialsOut: n.DialsOut, Leaving: n.Leaving, Drained: n.Drained, State: clusterstatus.Up,
 		}
 		switch {
 		case n.Alive && !n.Silent:
@@ -144,7 +144,7 @@ func WithSurvey(s nodestatus.Status, c clusterstatus.Cluster) nodestatus.Status 
 		}
 		s.Nodes = append(s.Nodes, nodestatus.Node{
 			NodeID: n.ID, Name: n.Name, DataCenter: n.DataCenter, Rack: n.Rack, Address: n.Address,
-			Leaving: n.Leaving, NonVoting: n.NonVoting, Drained: n.Drained, Level: n.Level,
+			Leaving: n.Leaving, NonVoting: n.NonVoting, DialsOut: n.DialsOut, Drained: n.Drained, Level: n.Level,
 		})
 	}
 	unmet := make(map[string]string)
