@@ -21,6 +21,13 @@ func (h *hosted) patience(retry int64) int64 {
 	return retry << min(max(h.asks, eagerAsks)-eagerAsks, maxAskShift)
 }
 
+// askAgain ends all pauses between requests, for a node that had no connection for them.
+func (d *directory) askAgain() {
+	for _, h := range d.nodes {
+		h.asks, h.askedAt = 0, 0
+	}
+}
+
 // setAlive says that a node is a live member, in the given incarnation. A node
 // is unknown to the directory until then: updates about strangers are ignored,
 // or else the lists of nodes long gone would travel from node to node for ever.

@@ -76,6 +76,11 @@ func (t *tracker) takeFromControl(conn ControlConn, b []byte) error {
 		u.entries = slices.DeleteFunc(u.entries, func(e listEntry) bool { return e.node != s.node || !e.identity.dialsOut })
 	}
 	t.takeEntries(s, u.entries, u.whole)
+	if u.whole && t.dialsOut() {
+		t.mu.Lock()
+		t.directory.askAgain()
+		t.mu.Unlock()
+	}
 	if s.stage == awaitingList {
 		s.stage, t.feeds.owesGreeting = awaitingGreeting, true
 	}

@@ -61,6 +61,9 @@ type udpWatch struct {
 
 // UDPFaults lists the live members with which UDP does not work, ordered by ID.
 func (g *Gossip) UDPFaults() (faults []UDPFault) {
+	if g.dialsOut() {
+		return nil // those of its time in memberlist matter no longer
+	}
 	checks := g.udp.results()
 	for _, node := range slices.SortedFunc(maps.Keys(checks), id.Node.Compare) {
 		c := checks[node]

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
+	"time"
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/sys/wakeup"
@@ -63,7 +65,9 @@ func (k *Control) Receive() ([]byte, error) {
 			k.measure(f.body)
 			wakeup.Send(k.pongs)
 		case f.kind == frameTicket && k.conn.inbound == 0:
-			k.err = k.peer.onTicket(f.body)
+			k.err = k.onTicket(f.body)
+		case f.kind == frameTicket && len(f.body) == len(ticket{}): // the peer has failed to dial
+			k.peer.redeem(ticket(f.body), nil)
 		default:
 			k.err = fmt.Errorf("%w: frame of type %d on a control connection", ErrMalformed, f.kind)
 		}
@@ -103,10 +107,29 @@ func (p *peer) acceptControl(c *conn) error {
 	}
 	// The peer has given up the connections that it made for this node, and its close may not have passed the router.
 	p.closeLinks(func(other *conn) bool { return other.inbound == 0 })
+	defer p.t.noteRouter(c.raw)()
 	k := newControl(p, c)
 	p.control.Store(k)
 	defer p.control.CompareAndSwap(k, nil)
+	// Dials in flight may go to an address that the peer has given up.
+	if from, _ := p.path(); from.via != direct {
+		p.switchTo(from, path{})
+	}
+	p.redial(time.Time{})
 	return k.serve()
+}
+
+// noteRouter lifts the bound on the unfinished handshakes from the address of a control connection, until end is
+// called. A whole fleet may share that address.
+func (t *Transport) noteRouter(raw net.Conn) (end func()) {
+	host := hostPart(raw.RemoteAddr())
+	change := func(by int) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.halfOpen.countRouted(host, by)
+	}
+	change(1)
+	return func() { change(-1) }
 }
 
 // probe returns the instance of the process at the other end if it answers a ping before ctx ends, and otherwise 0.

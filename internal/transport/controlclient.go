@@ -113,7 +113,7 @@ func (k *Control) replaceIfLost(ctx context.Context, pingNow chan<- struct{}) {
 			return
 		case <-p.suspected:
 		}
-		asked := time.Now()
+		asked := time.Now().Add(-time.Nanosecond) // the answer may come before the clock advances
 		wakeup.Send(pingNow)
 		if pace.Sleep(ctx, interval/4+time.Duration(p.rtt.Load())) != nil || k.conn.live.heardSince(asked) {
 			needless = 0

@@ -11,8 +11,18 @@ const maxHandshakesOfHost = 128
 
 // halfOpen are the inbound connections whose handshake is not finished. It is not safe for concurrent use.
 type halfOpen struct {
-	list  []handshaking // oldest first
-	count map[string]int
+	list   []handshaking // oldest first
+	count  map[string]int
+	routed map[string]int // the open control connections from each host; only the total bounds such a host
+}
+
+func (h *halfOpen) countRouted(host string, by int) {
+	if h.routed == nil {
+		h.routed = make(map[string]int)
+	}
+	if h.routed[host] += by; h.routed[host] == 0 {
+		delete(h.routed, host)
+	}
 }
 
 type handshaking struct {
@@ -30,7 +40,7 @@ func (h *halfOpen) add(c net.Conn, limit, limitOfHost int) net.Conn {
 	host := hostPart(c.RemoteAddr())
 	h.list = append(h.list, handshaking{c, host})
 	h.count[host]++
-	if len(h.list) <= limit && h.count[host] <= limitOfHost {
+	if len(h.list) <= limit && (h.count[host] <= limitOfHost || h.routed[host] > 0) {
 		return nil
 	}
 	victim := slices.MaxFunc(h.list, func(a, b handshaking) int { return h.count[a.host] - h.count[b.host] }).c // the first of equals

@@ -23,7 +23,10 @@ const maxTickets = 128
 // ticket is random, and is valid for one connection from the node to which it was sent.
 type ticket [16]byte
 
-var errNoControl = errors.New("the node only dials out, and is not connected")
+var (
+	errNoControl  = errors.New("the node only dials out, and is not connected")
+	errDialFailed = errors.New("the node only dials out, and has failed to make the connection that it was asked for")
+)
 
 // hasNoAddress reports whether Config.Resolve says that a node only dials out.
 func (t *Transport) hasNoAddress(node id.Node) bool {
@@ -94,6 +97,9 @@ func (p *peer) requestConn(ctx context.Context, use purpose) (*conn, error) {
 	k.send(frameTicket, append(sent[:], byte(use)))
 	select {
 	case c := <-answer:
+		if c == nil {
+			return nil, errDialFailed
+		}
 		c.remote.purpose = use
 		return c, nil
 	case <-k.done:
@@ -105,7 +111,7 @@ func (p *peer) requestConn(ctx context.Context, use purpose) (*conn, error) {
 	}
 }
 
-// issue makes a ticket valid. The channel gets its connection.
+// issue makes a ticket valid. The channel gets its connection, or nil if the peer has failed to dial.
 func (p *peer) issue(issued ticket) (<-chan *conn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -134,8 +140,12 @@ func (p *peer) revoke(issued ticket, answer <-chan *conn) {
 	p.mu.Lock()
 	delete(p.tickets, issued)
 	p.mu.Unlock()
-	if len(answer) > 0 {
-		p.t.release((<-answer).raw)
+	select {
+	case c := <-answer:
+		if c != nil {
+			p.t.release(c.raw)
+		}
+	default:
 	}
 }
 
@@ -151,18 +161,22 @@ func (t *Transport) acceptReverse(c *conn) {
 	}
 }
 
-// onTicket dials the connection that a ticket asks for, and serves it as an inbound one. It does not block.
-func (p *peer) onTicket(request []byte) error {
+// onTicket dials the connection that a ticket asks for, and serves it as an inbound one. If the dial fails, the
+// ticket goes back on the control connection, so that the voting node backs off as after a dial of its own. onTicket does
+// not block.
+func (k *Control) onTicket(request []byte) error {
 	if len(request) != len(ticket{})+1 {
 		return fmt.Errorf("%w: a ticket of %d bytes", ErrMalformed, len(request))
 	}
-	t, use := p.t, purpose(request[len(ticket{})])
+	p, t := k.peer, k.peer.t
+	returned, use := request[:len(ticket{})], purpose(request[len(ticket{})])
 	if !use.reversible() {
 		return fmt.Errorf("%w: a ticket for %s", ErrMalformed, use)
 	}
 	if p.reversing.Add(1) > maxTickets {
 		p.reversing.Add(-1)
-		return nil // the ticket expires
+		k.send(frameTicket, returned)
+		return nil
 	}
 	number := t.accepted.Add(1) // connections rank in the order of their tickets, as dials do
 	t.spawn(func() {
@@ -170,10 +184,11 @@ func (p *peer) onTicket(request []byte) error {
 		p.reversing.Add(-1)
 		if err != nil {
 			t.cfg.Logger.Debug("no reverse connection", "node", p.node, "for", use, "error", err)
+			k.send(frameTicket, returned)
 			return
 		}
 		defer t.release(c.raw)
-		if c.write(appendFrame(nil, frameTicket, request[:len(ticket{})]), t.cfg.StallTimeout) == nil && c.SetDeadline(time.Time{}) == nil {
+		if c.write(appendFrame(nil, frameTicket, returned), t.cfg.StallTimeout) == nil && c.SetDeadline(time.Time{}) == nil {
 			t.serveReverse(c, use, number)
 		}
 	})

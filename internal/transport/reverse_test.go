@@ -152,9 +152,36 @@ func TestTicketsAreBoundedAndOpenNoOperatorConnection(t *testing.T) {
 			}
 		}
 		for _, use := range []purpose{purposeOperator, purposeControl, purposeReverse, purposeSecuredCalls} {
-			if err := r.nodes[2].findPeer(nodeID(1)).onTicket(append(make([]byte, len(ticket{})), byte(use))); !errors.Is(err, ErrMalformed) {
+			if err := (&Control{peer: r.nodes[2].findPeer(nodeID(1))}).onTicket(append(make([]byte, len(ticket{})), byte(use))); !errors.Is(err, ErrMalformed) {
 				r.Errorf("a ticket for %s: %v", use, err)
 			}
+		}
+	})
+}
+
+func TestFailedReverseDialIsReportedAtOnce(t *testing.T) {
+	withRouter(t, func(r *behindRouter) {
+		r.cluster.locate(nodeID(1), "127.0.0.1:1")
+		if err := r.callBetween(1, 2); !errors.Is(err, errDialFailed) {
+			r.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestAddressOfAControlConnectionMayBeginManyHandshakes(t *testing.T) {
+	withRouter(t, func(r *behindRouter) {
+		for host, want := range map[string]int{"host2": maxHandshakesOfHost + 10, "elsewhere": maxHandshakesOfHost} {
+			for range maxHandshakesOfHost + 10 {
+				if _, err := r.mem.Host(host).Dial(r.Context(), r.nodes[1].Addr().String()); err != nil {
+					r.Fatal(err)
+				}
+				synctest.Wait()
+			}
+			r.nodes[1].mu.Lock()
+			if got := r.nodes[1].halfOpen.count[host]; got != want {
+				r.Errorf("%s has %d unfinished handshakes, want %d", host, got, want)
+			}
+			r.nodes[1].mu.Unlock()
 		}
 	})
 }

@@ -34,7 +34,7 @@ func putThrough(t *testing.T, cc copycat.CopyCat, within time.Duration) {
 	m, err := kv.Open[int](ctx, cc, "stock")
 	noErrors(t, err)
 	_, err = m.Put(ctx, "tea", 1)
-	noErrors(t, err, m.Close())
+	noErrors(t, err, m.Close(ctx))
 }
 
 func TestPodThatNobodyReachesDialsOutAndWarns(t *testing.T) {

@@ -80,41 +80,42 @@ func (f podFleet) sent() (storage, pods int64) {
 	return storage, f.Net.Sent() - storage
 }
 
-// idleCost returns a pod's share of the connections, and the bytes that it sends in a second.
-func (f podFleet) idleCost(t *testing.T, settle, measure time.Duration) (connections, bytes float64) {
+// idleCost returns a pod's share of the connections and listeners, and the bytes that it sends in a second.
+func (f podFleet) idleCost(t *testing.T, settle, measure time.Duration) (sockets, bytes float64) {
 	time.Sleep(settle)
 	storageBefore, podsBefore := f.sent()
 	time.Sleep(measure)
 	storage, pods := f.sent()
-	ends, _ := f.Net.Open()
-	connections, bytes = float64(ends/2)/float64(len(f.pods)), float64(pods-podsBefore)/measure.Seconds()/float64(len(f.pods))
-	t.Logf("%d connections, %.1f for each pod; a pod sends %.0f bytes a second, and a storage node %.0f",
-		ends/2, connections, bytes, float64(storage-storageBefore)/measure.Seconds()/voters)
-	return connections, bytes
+	ends, listeners := f.Net.Open()
+	listeners -= 2*voters + f.Len() // those of the storage nodes, and of the CLI
+	sockets, bytes = float64(ends/2+listeners)/float64(len(f.pods)), float64(pods-podsBefore)/measure.Seconds()/float64(len(f.pods))
+	t.Logf("%d connections; a pod has %.1f TCP sockets and sends %.0f bytes a second, and a storage node %.0f",
+		ends/2, sockets, bytes, float64(storage-storageBefore)/measure.Seconds()/voters)
+	return sockets, bytes
 }
 
 func TestPodThatDialsOutCostsLessThanOneThatIsDialed(t *testing.T) {
 	long.Only(t)
-	var connections, bytes [2]float64
+	var sockets, bytes [2]float64
 	for i, name := range []string{"dialed", "dialing out"} {
 		t.Run(name, func(t *testing.T) {
 			withPodFleet(t, 48, i == 1, time.Millisecond, func(t *testing.T, f podFleet) {
-				connections[i], bytes[i] = f.idleCost(t, 75*time.Second, time.Minute)
+				sockets[i], bytes[i] = f.idleCost(t, 75*time.Second, time.Minute)
 			})
 		})
 	}
-	if connections[1] >= connections[0] || bytes[1] > bytes[0]/2 {
-		t.Errorf("dialed and dialing out, a pod has %.1f connections, and sends %.0f bytes a second", connections, bytes)
+	if sockets[1] >= sockets[0] || bytes[1] > bytes[0]/2 {
+		t.Errorf("dialed and dialing out, a pod has %.1f sockets, and sends %.0f bytes a second", sockets, bytes)
 	}
 }
 
-// A storage node admits fewer unfinished handshakes from one address than the pods begin.
+// The pods begin more handshakes at once than a storage node admits from the address of one machine.
 func TestPodsBehindOneAddressStartTogether(t *testing.T) {
 	long.Only(t)
 	withPodFleet(t, *podsBehindNAT, true, 20*time.Millisecond, func(t *testing.T, f podFleet) {
 		storage, _ := f.sent()
 		t.Logf("%d pods have opened the map after %v; a storage node has sent %d kB", len(f.pods), f.started, storage/voters/1000)
-		if f.started > 30*time.Second {
+		if f.started > 10*time.Second {
 			t.Errorf("the start took %v", f.started)
 		}
 		f.idleCost(t, 10*time.Second, 10*time.Second)
