@@ -28,6 +28,7 @@
 //   - sockets.go: UDP and TCP for memberlist.
 //   - routes.go, names.go, seeds.go, packets.go: nodes with a single port, which may be known only by name.
 //   - pods.go, forward.go, fleet.go: NonVoting nodes, which keep no connections to each other.
+//   - dialout.go, feed.go, sources.go: NonVoting nodes that only dial out, and stay outside memberlist.
 //   - verdicts.go: deaths that are checked before they are believed.
 //
 // # Membership
@@ -66,6 +67,12 @@
 // A process whose host name leads to another address while it runs moves there within a
 // minute or so. memberlist cannot change the address of a node; so a new one takes over
 // on the same sockets, as if the process had started again. The directory stays.
+//
+// # Nodes that only dial out
+//
+// Nobody can probe such a node, so it is no member of memberlist. It publishes itself on a control connection to each
+// voting node, and hears of all nodes and replicas there. The voting nodes list it to the other nodes. It is alive while
+// one of those lists has it. A list counts for five more seconds after its connection has closed.
 //
 // # Founding
 //
@@ -134,10 +141,11 @@
 //
 // A message is a version byte (1), a kind byte, and the protobuf message of that
 // kind in package gossippb: Hello (push/pull state, and in part as a reminder or farewell, in a
-// packet), Delta (packet), Want and Page (stream). An echo and its reply (packets) hold
+// packet), Delta (packet), Want and Page (stream), Members (packet or stream). A control connection carries the same
+// messages. An echo and its reply (packets) hold
 // the ClusterID, the sender's NodeID and padding instead. Unknown kinds and unknown fields
 // are skipped: that is a minor version. Another version byte is ErrVersion: such a
-// node is not let in. Whatever is larger than 256 KiB is not decoded.
+// node is not let in. Whatever is larger than 256 KiB is not decoded, and Members beyond 1 MiB.
 //
 // # Rejected
 //

@@ -70,6 +70,13 @@
 // TCP retransmits ever more rarely during an outage. So while a peer is silent, four fresh connects per
 // ping interval look for the end of it, and then the silent connections are replaced (revive.go).
 //
+// # Nodes that only dial out
+//
+// Such a node has no address, and keeps a control connection to each voting node (control.go, controlclient.go). A
+// voting node that needs a connection sends a ticket there. The node dials, returns the ticket, and the two ends swap
+// roles (reverse.go). Two nodes that do not vote connect through a voting one, if either only dials out. All these
+// connections are pinged while they are idle, so that no router forgets them.
+//
 // # One process per node
 //
 // A transport is bound to one process of each peer (process.go). When another process
@@ -136,8 +143,14 @@
 //
 // Purpose 8 is for messages, like 1.
 //
+// Purpose 9 is a control connection. Both ends send pings, and frames of type 14, whose bodies are opaque. The listener
+// asks for a connection with type 15: a ticket of 16 bytes, and a purpose. The dialer then connects with purpose 10, and
+// sends the ticket as the first frame, of type 15. From there on the ends act as if the listener had dialed for that
+// purpose, and purpose 6 stands for the bytes of a whole connection. If the dial fails, the ticket returns on the control
+// connection. Only a node that advertises it in gossip gets these purposes, because version 1.5 refuses them.
+//
 // The first frame on a connection for a fetch may have type 13. Its body is
-// one byte, the purpose 1, 2 or 4. The connection then goes on as if it had been dialed for that purpose.
+// one byte, the purpose 1, 2, 4 or 9. The connection then goes on as if it had been dialed for that purpose.
 //
 // On the others come frames (frame.go): length of the body 4, version 1, type 1, flags
 // 1, zero 1, CRC of those eight bytes and the body 4, body. Flag 1 says that the
@@ -149,8 +162,7 @@
 // gRPC and drpc cost up to twelve times the CPU of plain frames with a flush
 // when the queue is empty. A connection for each group costs goroutines and
 // buffers by the thousand. One connection used in both directions saves a
-// handshake, but needs a rule for two that are made at once, and a peer that
-// can be dialed from one side only is a case worth seeing. Urgent
+// handshake, but needs a rule for two that are made at once. Urgent
 // messages ahead of the others on one connection, with TCP_NOTSENT_LOWAT to
 // keep what the kernel holds small: measured on loopback under full load, an
 // urgent message took 0.7 to 1.8 ms in the median, and 15 µs on a connection of

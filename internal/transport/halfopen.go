@@ -40,10 +40,15 @@ func (h *halfOpen) add(c net.Conn, limit, limitOfHost int) net.Conn {
 	host := hostPart(c.RemoteAddr())
 	h.list = append(h.list, handshaking{c, host})
 	h.count[host]++
-	if len(h.list) <= limit && (h.count[host] <= limitOfHost || h.routed[host] > 0) {
+	var victim net.Conn
+	switch {
+	case h.count[host] > limitOfHost && h.routed[host] == 0:
+		victim = h.list[slices.IndexFunc(h.list, func(x handshaking) bool { return x.host == host })].c
+	case len(h.list) > limit:
+		victim = slices.MaxFunc(h.list, func(a, b handshaking) int { return h.count[a.host] - h.count[b.host] }).c // the first of equals
+	default:
 		return nil
 	}
-	victim := slices.MaxFunc(h.list, func(a, b handshaking) int { return h.count[a.host] - h.count[b.host] }).c // the first of equals
 	h.remove(victim)
 	return victim
 }
