@@ -104,3 +104,14 @@ func (a *ahead) write(to target, p []byte, off int64) (n int, err error) {
 	}
 	return n, nil
 }
+
+// writeLarge runs a write at off that is too large to be followed by zeros.
+func (a *ahead) writeLarge(off int64, write func() (int, error)) (int, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	n, err := write()
+	if a.used = max(a.used, off+int64(n)); a.used > a.zeros {
+		a.step = aheadFirst
+	}
+	return n, err
+}

@@ -74,40 +74,46 @@ func (d *direct) close() error {
 
 // WriteAt implements io.WriterAt.
 func (d *direct) WriteAt(p []byte, off int64) (int, error) {
+	if n, isDirect, err := d.tryWrite(joined{p}, off); isDirect {
+		return n, err
+	}
+	return d.plain.WriteAt(p, off)
+}
+
+// tryWrite writes past the page cache. If it reports false, the caller must write p through the page cache instead.
+func (d *direct) tryWrite(p joined, off int64) (n int, isDirect bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	start := off &^ (DirectBlock - 1)
 	head := int(off - start)
-	end := off + int64(len(p))
-	if d.off || len(p) == 0 || end%DirectBlock != 0 || head > 0 && start != d.last {
+	end := off + int64(p.size())
+	if d.off || end == off || end%DirectBlock != 0 || head > 0 && start != d.last {
 		d.last = -1
-		return d.plain.WriteAt(p, off)
+		return 0, false, nil
 	}
-	n, err := d.write(p, start, head)
+	n, err = d.write(p, start, head)
 	if refused(err) {
 		d.off = true
-		return d.plain.WriteAt(p, off)
+		return 0, false, nil
 	}
 	if err != nil {
 		d.last = -1
-		return n, err
+		return n, true, err
 	}
 	d.last = end - DirectBlock
-	if from := d.last - off; from >= 0 {
-		copy(d.tail[:], p[from:])
-	} else {
-		copy(d.tail[-from:], p)
-	}
-	return n, nil
+	from := int(d.last - off)
+	p.copyTo(d.tail[max(-from, 0):], max(from, 0))
+	return n, true, nil
 }
 
 // write writes the first head bytes of the tail and p, from start on, and returns how
 // much of p was written.
-func (d *direct) write(p []byte, start int64, head int) (n int, err error) {
-	b := takeWriteBuffer(min(head+len(p), directMost))
+func (d *direct) write(p joined, start int64, head int) (n int, err error) {
+	size := p.size()
+	b := takeWriteBuffer(min(head+size, directMost))
 	defer b.release()
-	for filled := copy(b.bytes, d.tail[:head]); n < len(p); filled = 0 {
-		take := copy(b.bytes[filled:min(filled+len(p)-n, directMost)], p[n:])
+	for filled := copy(b.bytes, d.tail[:head]); n < size; filled = 0 {
+		take := p.copyTo(b.bytes[filled:min(filled+size-n, directMost)], n)
 		wrote, err := d.file.WriteAt(b.bytes[:filled+take], start)
 		n += max(wrote-filled, 0)
 		if err != nil {

@@ -17,12 +17,20 @@ type appended struct {
 	file File
 	at   int64
 	want []byte
+
+	inParts bool // large writes use WritePartsAt
 }
 
 func (a *appended) append(p []byte) {
 	a.t.Helper()
 	whole := append(p[:len(p):len(p)], make([]byte, -(a.at+int64(len(p)))&(DirectBlock-1))...)
-	n, err := a.file.WriteAt(whole, a.at)
+	write := a.file.WriteAt
+	if isLarge := len(p) >= aheadBelow; isLarge && a.inParts {
+		write = func(p []byte, off int64) (int, error) {
+			return a.file.(PartsWriter).WritePartsAt([][]byte{p[:7], p[7 : len(p)-100], p[len(p)-100:]}, off)
+		}
+	}
+	n, err := write(whole, a.at)
 	if err != nil || n != len(whole) {
 		a.t.Fatalf("%d of %d bytes at %d: %v", n, len(whole), a.at, err)
 	}
@@ -35,14 +43,14 @@ func (a *appended) append(p []byte) {
 // while others read what is there already.
 func TestWriteDirectly(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(4) {
+	for seed := range uint64(6) {
 		random := rand.New(rand.NewPCG(seed, 2))
 		name := filepath.Join(t.TempDir(), "f")
 		const size = 3 << 20
 		f, err := OS{}.Create(name)
 		must(t, err)
 		must(t, f.Preallocate(size))
-		a := &appended{t: t, file: f, want: make([]byte, size)}
+		a := &appended{t: t, file: f, want: make([]byte, size), inParts: seed >= 4}
 		if seed%2 == 1 { // used before
 			_, err = f.WriteAt(bytes.Repeat([]byte{0xee}, size), 0)
 			must(t, err)

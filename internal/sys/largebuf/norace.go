@@ -1,0 +1,5 @@
+//go:build !race
+
+package largebuf
+
+const raceDetector = false
