@@ -13,6 +13,8 @@
 // visible, and answers. Start runs Flush in a goroutine, the committer; a
 // simulation calls it itself. Nothing is visible before it is durable.
 //
+// The data of a large entry is written from where it is, and is read at most once for both of its checksums.
+//
 // The hot tier is a row of segments: preallocated, append-only files. An index
 // in memory finds the record of each entry; the newest entries of all groups
 // are cached, bounded in bytes and in number. The files of segments that were freed are used

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -84,7 +85,7 @@ func (l *Log) EntriesOnce(number, lo, hi, maxBytes uint64) ([]*raftpb.Entry, err
 
 // CachedEntries is Entries without a disk: it returns no entries if lo is not in the cache.
 func (l *Log) CachedEntries(number, lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
-	p, err := l.index.plan(number, lo, hi, maxBytes, true)
+	p, err := l.index.plan(number, lo, hi, maxBytes, readMode{onlyCached: true})
 	l.count.cacheHits.Add(uint64(len(p.cached)))
 	return p.cached, err
 }
@@ -112,7 +113,7 @@ func (l *Log) ReadEnd(number, lo, maxBytes uint64, maxReads int) uint64 {
 }
 
 func (l *Log) entries(number, lo, hi, maxBytes uint64, once bool) ([]*raftpb.Entry, error) {
-	p, err := l.index.plan(number, lo, hi, maxBytes, false)
+	p, err := l.index.plan(number, lo, hi, maxBytes, readMode{})
 	if err != nil {
 		return nil, err
 	}
@@ -172,7 +173,13 @@ func (p *readPlan) release() {
 	}
 }
 
-func (x *index) plan(number, lo, hi, maxBytes uint64, onlyCached bool) (readPlan, error) {
+// readMode says how a reader takes entries.
+type readMode struct {
+	onlyCached bool
+	borrowed   *largebuf.Set // nil: the reader may keep the entries
+}
+
+func (x *index) plan(number, lo, hi, maxBytes uint64, mode readMode) (readPlan, error) {
 	p := readPlan{budget: budget{left: maxBytes}}
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -189,13 +196,13 @@ func (x *index) plan(number, lo, hi, maxBytes uint64, onlyCached bool) (readPlan
 	if hi > g.last()+1 {
 		return p, g.outside(hi - 1)
 	}
-	if lo >= hi {
+	if hasNothingToLend := mode.borrowed != nil && len(g.cache.buffers) == 0; lo >= hi || hasNothingToLend {
 		return p, nil
 	}
 	at := lo
 	cached := g.cache.first()
 	onDisk := cached == 0 || at < cached
-	if onDisk && onlyCached {
+	if onDisk && mode.onlyCached {
 		return p, nil
 	}
 	if onDisk && at < g.first {
@@ -224,6 +231,7 @@ func (x *index) plan(number, lo, hi, maxBytes uint64, onlyCached bool) (readPlan
 	}
 	if at > from {
 		p.cached = append([]*raftpb.Entry(nil), g.cache.entries[from-cached:at-cached]...)
+		g.cache.buffers.share(from, at, mode.borrowed)
 	}
 	return p, nil
 }

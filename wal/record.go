@@ -6,6 +6,8 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
 )
 
 // A record is one entry, in a frame and in the cold store alike:
@@ -29,12 +31,17 @@ func recordSize(e *raftpb.Entry) int {
 }
 
 func appendRecord(b []byte, group uint64, e *raftpb.Entry) []byte {
+	return appendRecordWithGap(b, nil, group, e, nil)
+}
+
+// appendRecordWithGap leaves a gap for large data, unless gaps is nil.
+func appendRecordWithGap(b []byte, gaps *largebuf.Gaps, group uint64, e *raftpb.Entry, buffers largebuf.Set) []byte {
 	start := len(b)
 	b = append(b, 0, 0, 0, 0, 0, 0, 0, 0, byte(e.GetType()))
 	b = binary.AppendUvarint(b, e.GetTerm())
-	b = append(b, e.Data...)
+	b = gaps.Append(b, e.Data, buffers)
 	le.PutUint32(b[start+4:], uint32(len(b)-start-recordHeader))
-	le.PutUint32(b[start:], crc32.Update(recordSeed(group, e.GetIndex()), castagnoli, b[start+4:]))
+	le.PutUint32(b[start:], gaps.Checksum(recordSeed(group, e.GetIndex()), b, start+4, len(b)))
 	return b
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
 	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
@@ -77,6 +78,9 @@ type Update struct {
 	// beyond Entries[0].Index is overwritten, except that committed entries
 	// cannot be, and that there can be no gap.
 	Entries []*raftpb.Entry
+	// Buffers may hold the data of entries, whose checksums the log then takes from them. The caller stays their user
+	// until the update is answered. A buffer that may be reused must be listed if it holds any of the entries.
+	Buffers largebuf.Set
 	// HardState replaces the stored one whole; nil: unchanged. Term and Commit
 	// never go back, and Commit is not beyond the last index.
 	HardState *raftpb.HardState

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -10,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
+	"github.com/copycat-replication/copycat/internal/vfs"
 )
 
 // entry makes one entry whose data tells what it is.
@@ -61,7 +63,7 @@ func newRig(t testing.TB, change ...func(*Options)) *rig {
 
 func (r *rig) tryOpen() (*Log, error) {
 	o := r.opts
-	o.FS, o.Cold = r.fs, r.cold
+	o.FS, o.Cold = cmp.Or[vfs.FS](o.FS, r.fs), r.cold
 	return Open(o)
 }
 

@@ -29,6 +29,7 @@ type Environment struct {
 	LevelsBehind       uint32 // the node advertises a feature level that much lower, and serves no node that dials out, like an earlier release
 	SlowClockThreshold int    // see raftgroup.Config; 0: its default
 	LogCacheBytes      int64  // see wal.Options.CacheBytes; 0: a share of the memory budget
+	OverwriteBuffers   bool   // see largebuf.Pool.Overwrite
 }
 
 // isSimulated reports whether the network is a test's own, which no other machine or user can reach.

@@ -43,7 +43,7 @@ func (k *Control) Send(message []byte) { k.send(frameControl, message) }
 
 func (k *Control) send(kind byte, body []byte) {
 	select {
-	case k.frames <- frame{kind, body}:
+	case k.frames <- frame{kind: kind, body: body}:
 	default:
 		closeQuietly(k.conn.raw)
 	}

@@ -44,6 +44,8 @@
 // groups' messages pass; its own group's wait behind it. A group that sends much to a distant peer moves
 // to a third connection, so that the others do not wait behind what the kernel has taken of it (bulk.go).
 //
+// A large part of a message is written from where it is (write.go), and arrives in a buffer that can be reused (largeframe.go).
+//
 // A distant connection that TCP's congestion window holds up changes its congestion control (congestion.go).
 //
 // # Broken links

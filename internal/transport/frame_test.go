@@ -103,7 +103,7 @@ func TestSizesAreNotBelieved(t *testing.T) {
 	}
 	large := assembler{max: 64 << 20}
 	head := appendMessageHead(nil, &Message{Group: groupID(1), Parts: [][]byte{make([]byte, size)}}, nil)
-	if err := large.first(append(head, 1)); err != nil || cap(large.buf) > keepScratch {
+	if err := large.first(append(head, 1), nil); err != nil || cap(large.buf) > keepScratch {
 		t.Fatalf("%v, memory of %d bytes for one", err, cap(large.buf))
 	}
 	for came := 1; came < size; came += len(body) {

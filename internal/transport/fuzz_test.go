@@ -104,7 +104,7 @@ func fuzzBody(t *testing.T, fr frame, large *assembler) {
 			}
 		}
 	case framePiece:
-		err = large.first(fr.body)
+		err = large.first(fr.body, fr.buffer)
 	case framePieceMore:
 		_, _, err = large.more(fr.body)
 		if cap(large.buf) > 2*large.max {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"hash/crc32"
 	"io"
 	"net"
 	"os"
@@ -298,7 +299,7 @@ func TestStaleIncarnationIsRefused(t *testing.T) {
 func altered(f []byte, at int, to byte) []byte {
 	f = append([]byte(nil), f...)
 	f[at] = to
-	binary.LittleEndian.PutUint32(f[8:], frameCRC(f[:8], f[frameHeader:]))
+	binary.LittleEndian.PutUint32(f[8:], crc32.Update(frameSeed(f), castagnoli, f[frameHeader:]))
 	return f
 }
 

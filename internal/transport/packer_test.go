@@ -19,7 +19,7 @@ func unpack(t rapid.TB, b []byte, large *assembler) []Message {
 	r := frameReader{r: bufio.NewReader(bytes.NewReader(b)), max: 1 << 20}
 	var all []Message
 	for {
-		r.room = large.room()
+		r.room, r.roomOf = large.room()
 		f, err := r.next()
 		if err != nil {
 			return all
@@ -30,7 +30,7 @@ func unpack(t rapid.TB, b []byte, large *assembler) []Message {
 		case frameMessages:
 			all, err = decodeMessages(f.body, all)
 		case framePiece:
-			err = large.first(f.body)
+			err = large.first(f.body, f.buffer)
 		case framePieceMore:
 			if m, whole, err = large.more(f.body); whole {
 				all = append(all, m)
@@ -282,13 +282,13 @@ func TestLargeMessageIsReceivedInPlace(t *testing.T) {
 		r := frameReader{r: bufio.NewReader(bytes.NewReader(wire)), max: 1 << 20}
 		large := assembler{max: 8 << 20}
 		f, err := r.next()
-		if err != nil || large.first(f.body) != nil {
+		if err != nil || large.first(f.body, f.buffer) != nil {
 			t.Fatalf("first piece: %v", err)
 		}
 		var got Message
 		allocated := cap(large.buf)
 		for whole := false; !whole; {
-			r.room = large.room()
+			r.room, r.roomOf = large.room()
 			if f, err = r.next(); err != nil {
 				t.Fatal(err)
 			}

@@ -109,6 +109,25 @@ func (c *tlsConn) writeWith(put func([]byte) (int, error), b []byte) (written in
 	return written, c.failed
 }
 
+// writeParts is Write for about a chunk in several slices. It must not follow a short write.
+func (c *tlsConn) writeParts(parts net.Buffers) (int, error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	var size int64
+	if c.failed == nil {
+		size, c.failed = parts.WriteTo(c.Conn)
+	}
+	if c.failed != nil {
+		return 0, c.failed
+	}
+	box := c.under.take()
+	defer buffers.Put(box)
+	if _, c.failed = c.under.Conn.Write(*box); c.failed != nil {
+		return 0, c.failed
+	}
+	return int(size), nil
+}
+
 // isCertified reports whether c runs inside the TLS of Config.TLS.
 func isCertified(c net.Conn) bool {
 	secured, isTLS := c.(*tlsConn)

@@ -259,4 +259,4 @@ var answers sync.Map`},
 `}},
 		sim: true, simTest: "TestDistantReads", wholeTest: "TestDistantReads",
 	},
-}, ruleBugs, productBugs)
+}, ruleBugs, productBugs, bufferBugs)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/catalog"
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 )
 
@@ -25,6 +26,7 @@ type network struct {
 	refused   map[int]float64 // by sender: the part of its bulk for which the queue has no room
 	delivered uint64
 	lost      uint64
+	buffers   *largebuf.Pool
 
 	latencies map[[2]string]time.Duration // between data centers, if the plan has a WAN
 	// onCall, if not nil, observes each RPC. The function that it returns gets the answer, or nil after a failure.
@@ -93,12 +95,21 @@ func (e endpoint) Send(to id.Node, m api.Message) error {
 			s.net.delivered++
 			target.when(func() {
 				s.note(uint64(target.number), uint64(len(m.Bytes())))
-				target.host.HandleMessage(from.id, m)
+				target.host.HandleMessage(from.id, s.net.received(m))
 				target.work()
 			})
 		})
 	}
 	return nil
+}
+
+// received puts a message with large entries into a buffer that is overwritten when its last user releases it.
+func (n *network) received(m api.Message) api.Message {
+	if len(m.Parts) > 0 {
+		buffer := n.buffers.Copy(m.Bytes())
+		m.Payload, m.Parts, m.Buffers = buffer.Bytes(), nil, largebuf.Set{buffer}
+	}
+	return m
 }
 
 // Flush has nothing to do: Send holds nothing back.

@@ -30,6 +30,8 @@ type Plan struct {
 	Skewed bool
 	// WAN puts the three data centers 5 to 60 ms apart, each way.
 	WAN bool
+	// Large makes one change in eight so large that it travels in a buffer that is reused.
+	Large bool
 	// Town is a run of the other kind: a town of nodes (town.go). Nodes is how
 	// many there are at first, Groups how many structures (100), Faulty how long
 	// events go on (two hours), and Faults which of them happen.
@@ -54,6 +56,7 @@ func (p Plan) String() string {
 	add("registers", p.Registers, p.Registers)
 	add("skewed", p.Skewed, p.Skewed)
 	add("wan", p.WAN, p.WAN)
+	add("large", p.Large, p.Large)
 	add("town", p.Town, p.Town)
 	add("regions", p.Regions, p.Regions)
 	if p.Faults != nil {
@@ -93,6 +96,8 @@ func Parse(text string) (Plan, error) {
 			p.Skewed, err = strconv.ParseBool(value)
 		case "wan":
 			p.WAN, err = strconv.ParseBool(value)
+		case "large":
+			p.Large, err = strconv.ParseBool(value)
 		case "town":
 			p.Town, err = strconv.ParseBool(value)
 		case "regions":

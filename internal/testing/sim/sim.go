@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
 	"github.com/copycat-replication/copycat/internal/testing/history"
 	"github.com/copycat-replication/copycat/internal/testing/history/register"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
@@ -122,7 +123,7 @@ func newSim(plan Plan, opt Options) (s *Sim, end func(), err error) {
 	}
 	s.rec = history.NewRecorder(func() time.Time { return s.now }, nil)
 	s.watch, s.epoch = newWatch(s), s.now
-	s.net = network{s: s, cut: make(map[[2]int]bool), refused: make(map[int]float64)}
+	s.net = network{s: s, cut: make(map[[2]int]bool), refused: make(map[int]float64), buffers: &largebuf.Pool{Overwrite: true}}
 	s.net.calm()
 	if plan.Town {
 		s.town = newTown(s)

@@ -95,6 +95,17 @@ func TestRegisters(t *testing.T) {
 	}
 }
 
+// TestLargeChanges has followers receive changes into buffers that are overwritten when they are released.
+func TestLargeChanges(t *testing.T) {
+	for seed := range max(*seeds/2, 1) {
+		p := Plan{Seed: *firstSeed + seed, Large: true}
+		r, err := Run(p, options())
+		if err := verdict(r, err); err != nil {
+			t.Fatalf("%s: %v", p, err)
+		}
+	}
+}
+
 // TestReplay runs a seed twice: the same events, in the same order.
 func TestReplay(t *testing.T) {
 	long.Only(t)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
 	"github.com/copycat-replication/copycat/internal/testing/history"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -231,7 +232,11 @@ func (sub *subscriber) propose() bool {
 		}
 		op = history.Op(1 + s.rng.IntN(2))
 	}
-	id, payload := sub.journal.Propose(op, uint32(s.rng.IntN(16)), 8+s.rng.IntN(200))
+	key, size := uint32(s.rng.IntN(16)), 8+s.rng.IntN(200)
+	if s.plan.Large && s.rng.IntN(8) == 0 {
+		size = s.rng.IntN(2 * largebuf.MinBytes)
+	}
+	id, payload := sub.journal.Propose(op, key, size)
 	if err := sub.m.Offer(payload); err != nil {
 		sub.journal.Withdraw(id)
 		return false

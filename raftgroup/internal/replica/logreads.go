@@ -34,6 +34,9 @@ func (l raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if maxSize == maxMessageBytes {
 		return l.g.entriesToSend(lo, hi)
 	}
+	if entries := l.log.BorrowEntries(l.group, lo, hi, maxSize, &l.g.buffers.borrowed); len(entries) > 0 {
+		return entries, nil
+	}
 	entries, err := l.g.fetched.Read(logfetch.Request{First: lo, End: hi}, maxSize)
 	if err == nil && len(entries) == 0 { // not first: a piece that was fetched for a gap would be read in vain
 		entries = l.replay.entries(lo, hi)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/fault"
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/raftgroup/internal/retry"
@@ -37,6 +38,10 @@ func (s source) Log(once bool) grouplog.EntryReader {
 		return onceReader{s.g.store}
 	}
 	return s.g.store
+}
+
+func (s source) BorrowEntries(lo, hi, maxBytes uint64, borrowed *largebuf.Set) []*raftpb.Entry {
+	return s.g.store.log.BorrowEntries(s.g.store.group, lo, hi, maxBytes, borrowed)
 }
 
 func (s source) Share(at *grouplog.State) { s.g.store.sharing.Pass(at, s.Status().Subscriptions) }

@@ -3,6 +3,7 @@ package subscription
 import (
 	"slices"
 
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 )
@@ -23,10 +24,11 @@ const (
 // batch holds the changes that the cursor has passed, and that a handle has not confirmed or a BatchApplier has not
 // applied. Delivery owns it.
 type batch struct {
-	changes [][]byte
-	bytes   int
-	ends    []int    // for each entry, how many changes the batch has up to its end
-	indexes []uint64 // of those entries
+	changes  [][]byte
+	bytes    int
+	ends     []int        // for each entry, how many changes the batch has up to its end
+	indexes  []uint64     // of those entries
+	borrowed largebuf.Set // of those entries that the cursor has left behind: see releaseBorrowed
 
 	// Only for a BatchApplier.
 	commits    []api.CommitChanges
@@ -46,6 +48,7 @@ func (b *batch) reset() {
 	clear(b.changes)
 	clear(b.commits)
 	clear(b.deliveries)
+	b.borrowed.Release()
 	*b = batch{changes: b.changes[:0], ends: b.ends[:0], indexes: b.indexes[:0], commits: b.commits[:0], deliveries: b.deliveries[:0]}
 }
 

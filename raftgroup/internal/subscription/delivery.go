@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/wal"
@@ -22,7 +23,8 @@ type deliverer struct {
 	switched   bool              // to another replica's log, and nothing was read there yet
 	backfill   *backfill         // what is missing before that log begins is on its way; nil: it is not
 	pauses     int               // since it last moved
-	aloneUpTo  uint64            // see reader
+	aloneUpTo  uint64            // see ReadEntries
+	borrowed   largebuf.Set      // of the entries that were read last
 }
 
 // step is what a deliverer wants its driver to do.
@@ -106,7 +108,7 @@ func (d *deliverer) advance() step {
 		}
 		return stepWait
 	}
-	e, ok, err := d.cursor.Next(d.reader(), d.group.Applied())
+	e, ok, err := d.cursor.Next(d, d.group.Applied())
 	switch {
 	case errors.Is(err, wal.ErrCompacted):
 		return d.crossGap()
@@ -166,11 +168,6 @@ func (d *deliverer) beginMake(r *rendezvous) step {
 	}
 	return d.beginRendezvous(r)
 }
-
-// reader is what the log is read through. A consumer that has made a snapshot is behind all
-// others, by what was committed meanwhile and what comes while it reads that. For that it gets
-// as much again: if it has not caught up by then, it needs the faster way.
-func (d *deliverer) reader() grouplog.EntryReader { return d.group.Log(d.index() < d.aloneUpTo) }
 
 // index is that of the entry that delivery has come to.
 func (d *deliverer) index() uint64 {
@@ -373,6 +370,7 @@ func (dl *delivery) deliverReady(d *deliverer) bool {
 func (dl *delivery) idle(d *deliverer) {
 	d.ready, d.readyFrom = nil, grouplog.Delivery{}
 	d.cursor.ReleasePayloads()
+	d.releaseBorrowed()
 	if dl.machine == nil {
 		dl.direct.lend(d)
 	} else if cap(dl.machine.batch.changes) > maxBatchChanges {

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
 	"github.com/copycat-replication/copycat/snapshot"
@@ -28,6 +29,8 @@ type Source interface {
 	FirstIndex() (uint64, error)
 	// Log reads the log. With once, the entries are not cached for other readers.
 	Log(once bool) grouplog.EntryReader
+	// BorrowEntries is wal.Log.BorrowEntries. If it returns no entries, the caller reads Log.
+	BorrowEntries(lo, hi, maxBytes uint64, borrowed *largebuf.Set) []*raftpb.Entry
 	// Share lets a cursor's state share memory with those of the replica's other cursors.
 	Share(*grouplog.State)
 	// FetchRange gets the committed entries [first, end) from other replicas. The one before is of term.

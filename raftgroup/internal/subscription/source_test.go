@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
 	"github.com/copycat-replication/copycat/raftgroup/api"
 	"github.com/copycat-replication/copycat/raftgroup/internal/fixture"
 	"github.com/copycat-replication/copycat/raftgroup/internal/grouplog"
@@ -38,6 +39,8 @@ func (l *logSource) Applied() uint64               { return l.applied.Load() }
 func (l *logSource) Log(bool) grouplog.EntryReader { return l }
 func (l *logSource) NoteError(error)               {}
 func (l *logSource) Share(*grouplog.State)         {}
+
+func (l *logSource) BorrowEntries(_, _, _ uint64, _ *largebuf.Set) []*raftpb.Entry { return nil }
 
 func (l *logSource) Detach(*Subscription) <-chan struct{} {
 	done := make(chan struct{})

@@ -2,32 +2,26 @@ package wal
 
 import (
 	"bytes"
-	"hash/crc32"
-	"math/rand/v2"
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
-)
 
-func TestShiftedSeedGivesTheSameChecksum(t *testing.T) {
-	t.Parallel()
-	random := rand.NewChaCha8([32]byte{1})
-	data := make([]byte, 1<<20+7)
-	_, _ = random.Read(data)
-	for _, n := range []int{0, 1, 2, 255, combineFrom, combineFrom + 1, 1<<20 - 1, len(data)} {
-		a, b := uint32(random.Uint64()), uint32(random.Uint64())
-		got := crc32.Update(a, castagnoli, data[:n]) ^ shiftCRC(a^b, n)
-		if want := crc32.Update(b, castagnoli, data[:n]); got != want {
-			t.Errorf("%d bytes: checksum %08x, want %08x", n, got, want)
-		}
-	}
-}
+	"github.com/copycat-replication/copycat/internal/sys/largebuf"
+	"github.com/copycat-replication/copycat/internal/vfs"
+)
 
 // Recovery reads every byte of a frame for its checksum, so it accepts only what earlier releases would have written.
 func TestFramesWithLargeAndSmallRecordsAreRecovered(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(o *Options) { o.SegmentSize = 4 << 20 })
-	sizes := []int{combineFrom, 10, 3 * combineFrom, combineFrom + 1, 0, combineFrom - 20, 2 * combineFrom}
+	t.Run("in memory", func(t *testing.T) { recoverMixedFrames(t, newRig(t, func(o *Options) { o.SegmentSize = 4 << 20 })) })
+	t.Run("on a disk", func(t *testing.T) { // only there are the entries written from where they are
+		recoverMixedFrames(t, newRig(t, func(o *Options) { o.SegmentSize, o.FS, o.Dir = 4<<20, vfs.OS{}, t.TempDir() }))
+	})
+}
+
+func recoverMixedFrames(t *testing.T, r *rig) {
+	const large = largebuf.MinBytes
+	sizes := []int{large, 10, 3 * large, large + 1, 0, large - 20, 2 * large}
 	groups := []uint64{r.group(), r.group()}
 	var batch []Update
 	for _, g := range groups {
@@ -35,7 +29,7 @@ func TestFramesWithLargeAndSmallRecordsAreRecovered(t *testing.T) {
 		for i, size := range sizes {
 			mixed = append(mixed, entry(g, uint64(i+1), 1, size))
 		}
-		batch = append(batch, Update{Group: g, Entries: mixed[:4]}, Update{Group: g, Entries: mixed[4:], HardState: hard(1, 1, 4)})
+		batch = append(batch, Update{Group: g, Entries: mixed[:4], Buffers: largebuf.Set{largebuf.Adopt(mixed[2].Data)}}, Update{Group: g, Entries: mixed[4:], HardState: hard(1, 1, 4)})
 	}
 	r.must(batch...)
 	r.reopen()
