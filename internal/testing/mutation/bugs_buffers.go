@@ -20,7 +20,7 @@ var bufferBugs = []bug{
 		name:  "buffer: the cache is no user",
 		why:   "a cached entry is delivered after its buffer was reused",
 		edits: []edit{{"wal/cachebuffers.go", "			b.Retain()\n", ""}},
-		sim: true, simTest: "TestLargeChanges",
+		sim:   true, simTest: "TestLargeChanges",
 	},
 	{
 		name:  "buffer: do not keep it for a reader of the log",
