@@ -65,6 +65,18 @@ func (p *peer) holdControl(wanted context.Context, c *conn) {
 	p.ended(&p.dialBackoff, l.made, err)
 	if now, _ := p.path(); wanted.Err() == nil && now.via == c.via { // a change of route has closed what it must
 		p.closeLinks(func(*conn) bool { return true })
+		p.t.pingOtherControls(p.node)
+	}
+}
+
+// pingOtherControls checks at once whether the router has lost the control connections to the other nodes too.
+func (t *Transport) pingOtherControls(lost id.Node) {
+	t.controlsMu.Lock()
+	defer t.controlsMu.Unlock()
+	for node := range t.controls {
+		if p := t.findPeer(node); p != nil && node != lost {
+			wakeup.Send(p.suspected)
+		}
 	}
 }
 

@@ -52,7 +52,7 @@ func (r *behindRouter) config(n byte) Config {
 		}
 	}
 	cfg.Gateways = func(to id.Node) []id.Node {
-		if n == 1 || to == nodeID(1) {
+		if votes := n == 1 || n == 4; votes || to == nodeID(1) || to == nodeID(4) {
 			return nil
 		}
 		return []id.Node{nodeID(1)}
@@ -192,6 +192,23 @@ func TestLostControlConnectionIsReplacedWithAllOthers(t *testing.T) {
 		r.mem.Stall()
 		if pause := r.talk(10 * time.Second); pause > 2500*time.Millisecond {
 			r.Errorf("messages paused for %v", pause)
+		}
+	})
+}
+
+func TestLossOfOneControlConnectionHasTheOthersChecked(t *testing.T) {
+	withRouter(t, func(r *behindRouter) {
+		cfg := r.config(4)
+		cfg.Network = r.mem.Host("127.0.0.1")
+		second := r.cluster.start(cfg)
+		r.nodes[2].KeepControl([]id.Node{nodeID(1), nodeID(4)})
+		time.Sleep(300 * time.Millisecond) // the next routine ping is over two seconds away
+		before := second.findPeer(nodeID(2)).control.Load()
+		r.mem.Stall()
+		r.nodes[2].findPeer(nodeID(1)).closeLinks(func(*conn) bool { return true })
+		time.Sleep(time.Second)
+		if now := second.findPeer(nodeID(2)).control.Load(); before == nil || now == nil || now == before {
+			r.Error("the other control connection is not replaced")
 		}
 	})
 }
