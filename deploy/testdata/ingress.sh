@@ -94,6 +94,15 @@ for number in 21 22; do
 	wait "${pid[app$number]}"
 done
 
+# A pod that only dials out needs no name, and no route through its ingress.
+pod oslo 23 unused
+on oslo-23 '' copycat serve -dir outbound -dc oslo -profile wan -non-voting -cluster-key-file cluster.key \
+	-peers copycat-0.copycat.oslo.example.com:443,copycat-0.copycat.rome.example.com:443 >outbound.log 2>&1 &
+await grep -q '^ready.*dials-out' outbound.log
+copycat put -timeout 60s outbound orders tea 23
+reads rome 23
+copycat nodes riga | grep -q 'dials out'
+
 # A site is cut off, and returns.
 ip link set to-rome nomaster
 copycat put -timeout 60s oslo orders tea 2
@@ -114,4 +123,5 @@ wait "${pid[oslo-ingress]}" || true
 ingress oslo
 copycat put -timeout 60s riga orders tea 4
 reads oslo 4
+reads outbound 4
 for s in "${sites[@]}"; do await copycat status -check "$s"; done

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"runtime"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
+	"github.com/copycat-replication/copycat/structures/election"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
 
@@ -106,6 +108,36 @@ func TestPodThatDialsOutCostsLessThanOneThatIsDialed(t *testing.T) {
 	}
 	if sockets[1] >= sockets[0] || bytes[1] > bytes[0]/2 {
 		t.Errorf("dialed and dialing out, a pod has %.1f sockets, and sends %.0f bytes a second", sockets, bytes)
+	}
+}
+
+// A pod that dials out has no port whose refusal would prove its death.
+func TestFastFailoverFromAKilledPod(t *testing.T) {
+	long.Only(t)
+	for name, dialOut := range map[string]bool{"dialed": false, "dialing out": true} {
+		t.Run(name, func(t *testing.T) {
+			withPodFleet(t, 2, dialOut, time.Millisecond, func(t *testing.T, f podFleet) {
+				campaign := func(pod int) {
+					e, err := election.Open[int](t.Context(), f.Node(pod), "leader", election.WithFastFailover())
+					if err == nil {
+						_, err = e.Campaign(t.Context(), pod)
+					}
+					if err != nil {
+						t.Error(err)
+					}
+				}
+				campaign(f.pods[0])
+				var second sync.WaitGroup
+				second.Go(func() { campaign(f.pods[1]) })
+				time.Sleep(10 * time.Second)
+				began := time.Now()
+				f.Kill(f.pods[0])
+				second.Wait()
+				if t.Log("the other pod leads after", time.Since(began)); time.Since(began) > 3*time.Second {
+					t.Errorf("the failover took %v", time.Since(began))
+				}
+			})
+		})
 	}
 }
 

@@ -25,9 +25,10 @@ func drawPorts(r *rand.Rand) ports {
 }
 
 // configurePorts lets two of three NonVoting nodes dial out, the first among them, if the plan has such nodes.
+// The earlier release of an upgrade would refuse them.
 func (p *plan) configurePorts(r *rand.Rand, node int, cfg *copycat.Config) {
 	p.ports.configure(r, node, cfg)
-	if p.on["dial-out"] && cfg.NonVoting && (node-p.voters)%3 != 2 {
+	if p.on["dial-out"] && !p.on["upgrade"] && cfg.NonVoting && (node-p.voters)%3 != 2 {
 		cfg.Hostname = ""
 	}
 }
