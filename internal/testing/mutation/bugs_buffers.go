@@ -1,20 +1,18 @@
 package main
 
-const slowSubscribers = "TestSlowSubscribersGetWholeChangesWhileBuffersAreReused"
-
 // bufferBugs each release the buffer of a large entry while somebody still reads it.
 var bufferBugs = []bug{
 	{
 		name:  "buffer: release before Apply",
 		why:   "a state machine that borrows reads another change's bytes",
 		edits: []edit{{"raftgroup/internal/subscription/borrow.go", `&d.borrowed); len(entries) > 0 {`, `&d.borrowed); len(entries) > 0 { d.borrowed.Release()`}},
-		units: []string{"internal/testing/publicapi"}, test: slowSubscribers,
+		units: []string{"internal/testing/publicapi"}, test: "TestSlowSubscribersGetWholeChangesWhileBuffersAreReused",
 	},
 	{
 		name:  "buffer: release under a batch",
 		why:   "a BatchApplier gets changes whose buffers were reused",
 		edits: []edit{{"raftgroup/internal/subscription/borrow.go", `m.batch.borrowed.Retain(buffer)`, `_ = buffer`}},
-		units: []string{"internal/testing/publicapi"}, test: slowSubscribers,
+		units: []string{"raftgroup/internal/subscription"}, test: "TestBorrowedBufferStaysUntilItsChangesAreApplied",
 	},
 	{
 		name:  "buffer: the cache is no user",
