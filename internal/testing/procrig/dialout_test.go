@@ -4,6 +4,7 @@ package procrig
 
 import (
 	"testing"
+	"time"
 
 	"github.com/copycat-replication/copycat/internal/testing/long"
 )
@@ -21,7 +22,9 @@ func TestPodThatDialsOutSurvivesStorageNodes(t *testing.T) {
 		victim := pick()
 		victim.Kill()
 		rest := of(subs, r.Others(victim)...)
+		killed := time.Now()
 		r.More(100, rest...)
+		t.Logf("100 further commits have reached all other nodes after %v", time.Since(killed))
 		subs = append(rest, back(r, victim, s))
 	}
 	finish(t, r)
