@@ -66,7 +66,7 @@ func PrintClusterNodes(out *display.Printer, nodes []clusterstatus.Node) {
 const dialsOut = "dials out"
 
 func addressCell(address string, isDialingOut bool) string {
-	if isDialingOut {
+	if isDialingOut && address == "" {
 		return dialsOut
 	}
 	return display.Known(address)

@@ -23,7 +23,7 @@ import (
 // printStatus prints everything that a node knows, for -verbose.
 func printStatus(out *display.Printer, s nodestatus.Status) {
 	addresses := s.Address + ", gossip " + s.Gossip
-	if s.DialsOut {
+	if s.DialsOut && s.Address == "" {
 		addresses = dialsOut
 	}
 	out.Line("node     %s (start %d)\ncluster  %s\nplace    %s / %s\naddress  %s", s.NodeID, s.Incarnation, s.ClusterID, display.Printable(s.DataCenter), display.Printable(s.Rack), addresses)
@@ -52,7 +52,7 @@ func printStatus(out *display.Printer, s nodestatus.Status) {
 		return cmp.Or(cmp.Compare(a.DataCenter, b.DataCenter), cmp.Compare(a.NodeID, b.NodeID))
 	})
 	for _, n := range nodes {
-		if n.DialsOut {
+		if n.DialsOut && n.Address == "" {
 			n.Address = dialsOut
 		}
 		out.Row(n.DataCenter, n.NodeID, n.Rack, yes(n.Alive), display.Number(n.Level), n.Address+quotedName(n)+remark(n))
