@@ -56,7 +56,7 @@ func (h *Host) EndGroup(ctx context.Context, s id.Structure, birth uint64, hints
 }
 
 // EndUnusedGroup is EndGroup for a structure that has no base, and so has never had any state. Any other is left as it is,
-// with ErrInvalidOptions. A leader of release 0.14 does not know the request, so the call then lasts until ctx ends.
+// with ErrInvalidOptions.
 func (h *Host) EndUnusedGroup(ctx context.Context, s id.Structure, birth uint64, hints ...id.Node) error {
 	_, err := h.askGroup(ctx, s, hints, wire.MethodDeleteUnused, &grouppb.DeleteRequest{Structure: s[:], Birth: birth}, &grouppb.DeleteResponse{})
 	return err

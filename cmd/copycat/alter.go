@@ -109,11 +109,7 @@ func alterStructure(ctx context.Context, t *task) error {
 }
 
 func sendAlteration(ctx context.Context, t *task, a nodestatus.Alteration) error {
-	op := nodestatus.Alter
-	if a.VoterDataCenters != nil {
-		op = nodestatus.AlterVoterList
-	}
-	_, err := request(ctx, t, op, a)
+	_, err := request(ctx, t, nodestatus.Alter, a)
 	if errors.Is(err, nodestatus.ErrNoAnswer) {
 		return fmt.Errorf("%w; %s", err, nodestatus.RepeatAlter)
 	}

@@ -79,7 +79,7 @@ func TestCommandGolden(t *testing.T) {
 		"/resolve/structure": nodestatus.Named{ID: structure, Name: "a&b c", Kind: "kv"}, "/resolve/node": nodestatus.Named{ID: node},
 		"/resolve/removal": nodestatus.RemovalTarget{Node: id.Node{15: 1}},
 		"/forget":          struct{}{}, "/leave": struct{}{}, "/removal": nodestatus.Removal{}, "/move-leader": struct{}{},
-		"/alter": struct{}{}, "/alter/voter-list": struct{}{}, "/nearest": []string{"a"},
+		"/alter": struct{}{}, "/nearest": []string{"a"},
 	}
 	var mu sync.Mutex
 	var requests []string

@@ -106,9 +106,7 @@ func (cl *client) command(ctx context.Context, c command) (Result, error) {
 		}
 		var m catalogpb.Result
 		method := methodCommand
-		if _, labels := c.(labelCommand); labels {
-			method = methodSetLabels
-		} else if c.version() > 1 {
+		if c.version() > 1 {
 			method = methodCommand2
 		}
 		if err := cl.call(ctx, node, method, c.proto(), &m); err != nil {

@@ -24,7 +24,7 @@ const (
 	// methodCommand2 is methodCommand for commands of version 2, which a node of
 	// version 1 would read wrongly.
 	methodCommand2 uint16 = 38
-	// methodSetLabels is methodCommand2 for a labelCommand. Release 0.14 sends labels by it.
+	// methodSetLabels is methodCommand2 for a labelCommand. Only release 0.15 sends it.
 	methodSetLabels uint16 = 39
 	methodLabels    uint16 = 40 // tell labels
 	methodGenesis   uint16 = 41 // tell what the replica of a group here has started from

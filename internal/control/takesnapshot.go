@@ -28,7 +28,7 @@ func (n *Node) takeSnapshot(ctx context.Context, req nodestatus.SnapshotRequest,
 	})
 	report := nodestatus.SnapshotReport{Error: nodestatus.Text(err), Goals: goals}
 	if req.DropOlder && err == nil {
-		report.DroppedOlder, report.Down = true, n.downNodes()
+		report.Down = n.downNodes()
 	}
 	return out.Encode(report)
 }

@@ -52,7 +52,7 @@ var (
 	StoreSnapshot = Operation[SnapshotPart, id.Node]{Path: "/store-snapshot"}
 	// Alter changes a structure's options.
 	Alter = Operation[Alteration, struct{}]{Path: "/alter"}
-	// AlterVoterList is Alter for a request with VoterDataCenters. The command of release 0.14 uses this path too.
+	// AlterVoterList is Alter for a request with VoterDataCenters. Only the command of release 0.15 uses this path.
 	AlterVoterList = Operation[Alteration, struct{}]{Path: "/alter/voter-list"}
 	// GetNearest returns copycat.NearestDataCenters of the node.
 	GetNearest = Operation[struct{}, []string]{Path: "/nearest"}
@@ -215,7 +215,7 @@ type Alteration struct {
 
 	ReadDelay *time.Duration `json:"read_delay_ns,omitempty"`
 
-	VoterDataCenters *[]string `json:"voter_data_centers,omitempty"` // see AlterVoterList
+	VoterDataCenters *[]string `json:"voter_data_centers,omitempty"`
 }
 
 // RepeatAlter ends the error of an alteration that may have taken effect in part.

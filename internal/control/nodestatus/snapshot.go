@@ -32,8 +32,6 @@ type SnapshotReport struct {
 	Stage string         `json:"stage,omitempty"` // empty in the last report
 	Error string         `json:"error,omitempty"`
 	Goals []SnapshotGoal `json:"goals,omitempty"`
-	// DroppedOlder confirms SnapshotRequest.DropOlder. The command of release 0.14 requires it.
-	DroppedOlder bool `json:"dropped_older,omitempty"`
 	// Down names the nodes that are down when the older copies have been dropped. Any of them may have had a replica.
 	Down []string `json:"down,omitempty"`
 }

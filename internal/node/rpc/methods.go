@@ -26,7 +26,7 @@ const (
 	// MethodReport has an empty request, and a clusterstatus.Report as its answer.
 	MethodReport uint16 = 87
 	// MethodPing has neither, and makes the transport measure the round-trip time as any call does. A request that is not
-	// empty asks the node to dial the caller, and its answer is the failure as text. Release 0.14 ignores the request.
+	// empty asks the node to dial the caller, and its answer is the failure as text.
 	MethodPing uint16 = 88
 	// MethodSyncTime has an empty request. Its answer is the typical duration of a sync in nanoseconds, as a
 	// uvarint, or empty if there has been none.

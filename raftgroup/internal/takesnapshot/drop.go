@@ -74,7 +74,7 @@ func (t *taking) probeOutsider(ctx context.Context, node id.Node, fetch *grouppb
 		p.keeps = err
 	case errors.Is(err, errLeftovers):
 		p.keeps, p.err = err, t.askToFetch(ctx, node, fetch, &p.fetch) // the answer shows a joiner's progress
-	default: // it has a replica, or runs release 0.14
+	default: // it has a replica
 		p = t.probe(ctx, node, fetch)
 		p.clean = errors.Is(p.err, api.ErrUnknownGroup)
 	}

@@ -55,7 +55,7 @@ type poll struct {
 	Directory string `json:",omitempty"`
 	From      standing
 	Interval  time.Duration
-	CanHurry  bool `json:",omitzero"` // the archiver's node answers MethodArchiveHurry, which release 0.14 does not
+	CanHurry  bool `json:",omitzero"` // always true: release 0.15 calls MethodArchiveHurry only then
 	// Survey asks for the reports that have changed since the answer with Token.
 	Survey bool
 	Token  uint64
@@ -132,7 +132,6 @@ func (a *archive) note(from id.Node, p poll) {
 		return
 	}
 	a.worked, a.worker, a.node, a.resume = a.polled, p.From.Name, from, p.Resume
-	a.canHurry = p.CanHurry
 	if p.Failure == "" {
 		a.failure = ""
 	}

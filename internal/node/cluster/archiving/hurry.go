@@ -57,7 +57,7 @@ func (s *Service) workersToHurry(g id.Group) (workers []worker) {
 			s.Log.Info("no archiver works, so a Compact drops log that is not archived; the structure will be archived in full again", "structure", g.Structure.String())
 			delete(a.pins, g)
 			_, _ = s.pinLocked(g) // a replica that is gone has no pin
-		case isWorking && a.canHurry && now.Sub(a.hurried) >= HurriedInterval:
+		case isWorking && now.Sub(a.hurried) >= HurriedInterval:
 			a.hurried = now
 			workers = append(workers, worker{a, a.node, a.worker})
 		}

@@ -77,7 +77,6 @@ type archive struct {
 	failure        string
 	cause          Cause
 	resume         Resume
-	canHurry       bool      // see poll.CanHurry
 	hurried        time.Time // when this node has last asked the worker for an early round
 
 	pins  map[id.Group]uint64

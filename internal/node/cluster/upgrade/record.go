@@ -71,18 +71,15 @@ type statement struct {
 
 const statementBytes = 11
 
-// encryptsWithKey is the byte behind the statement. Without it, release 0.14 reports that this node sends clear text.
-const encryptsWithKey = 2
-
 func publish(r datadir.Upgrade, st stage) string {
 	b := binary.BigEndian.AppendUint32([]byte{byte(r.Final), r.Cause, byte(st)}, r.Hold)
-	return string(append(binary.BigEndian.AppendUint32(b, r.Since), encryptsWithKey))
+	return string(binary.BigEndian.AppendUint32(b, r.Since))
 }
 
 // statementOf returns what a node has published.
 func statementOf(o gossip.Node) (_ statement, published bool) {
 	b := []byte(o.Upgrade)
-	if len(b) < statementBytes { // a later release may append fields
+	if len(b) < statementBytes { // release 0.15 appends a byte, and a later release may append fields
 		return statement{}, false
 	}
 	return statement{

@@ -40,7 +40,7 @@ func (k *Key) Advice() string {
 	}
 	return fmt.Sprintf("this node has no ClusterKey, so it connects only with nodes that also use its user's key in %s: "+
 		"give nodes of different users the same ClusterKey (copycat keygen), set Insecure on all nodes or on none, "+
-		"and restart all nodes together to add a key or to upgrade from release 0.14", k.path)
+		"and restart all nodes together to add a key", k.path)
 }
 
 // processKey is also what a new file gets, so that the nodes which this process has started without a file still match.
