@@ -60,6 +60,24 @@ func TestPodThatNobodyReachesDialsOutAndWarns(t *testing.T) {
 	}
 }
 
+// A load balancer may forward to a pod only once the pod is ready. A start that lasted for JoinTimeout would fail the
+// default liveness probe of Kubernetes.
+func TestPodBehindAClosedAddressStartsQuickly(t *testing.T) {
+	withStorage(t, 0, func(t *testing.T, c *virtual.Cluster) {
+		pod := c.Add(func(_ int, cfg *copycat.Config) { cfg.NonVoting, cfg.Hostname = true, virtual.Host(2) })
+		c.MoveBehindNAT(pod)
+		for range 2 { // as a new node, and after a restart
+			began := time.Now()
+			noErrors(t, c.Start(pod))
+			if took := time.Since(began); took > 9*time.Second {
+				t.Errorf("the start took %v", took)
+			}
+			putThrough(t, c.Node(pod), 3*time.Second)
+			c.Stop(pod)
+		}
+	})
+}
+
 func TestPodThatPeersReachKeepsItsPorts(t *testing.T) {
 	withStorage(t, 0, func(t *testing.T, c *virtual.Cluster) {
 		pod, began := c.Add(func(_ int, cfg *copycat.Config) { cfg.NonVoting = true }), time.Now()
