@@ -90,7 +90,9 @@ func (t *tracker) takeFromControl(conn ControlConn, b []byte) error {
 // takeFromMember takes in an update of the feed that a voting node sends to the NonVoting members of memberlist.
 func (t *tracker) takeFromMember(u membersUpdate) {
 	m, _ := t.member(u.node)
-	if isCurrent := m.alive && m.identity.incarnation == u.incarnation; !isCurrent || !t.config.NonVoting || t.dialsOut() {
+	isCurrent := m.alive && m.identity.incarnation == u.incarnation
+	takesFeed := t.config.NonVoting && !t.dialsOut()
+	if !isCurrent || !takesFeed {
 		return
 	}
 	s := t.ensureSource(sourceKey{node: u.node})
@@ -144,11 +146,15 @@ func (t *tracker) merge(best nodeEvent) {
 	for _, s := range t.sources {
 		e, listed := s.listed[best.node]
 		isFirstHand := s.node == e.node && s.stage != receiveOnly
-		if listed && (!best.alive || e.identity.follows(best.identity) || isFirstHand && !best.identity.follows(e.identity)) {
+		isNewer := !best.alive || e.identity.follows(best.identity)
+		winsTie := isFirstHand && !best.identity.follows(e.identity)
+		if listed && (isNewer || winsTie) {
 			best = e
 		}
 	}
-	if m, _ := t.member(best.node); m.alive == best.alive && m.identity == best.identity && m.address == best.address && m.list == t.followed {
+	m, _ := t.member(best.node)
+	isUnchanged := m.alive == best.alive && m.identity == best.identity && m.address == best.address
+	if isUnchanged && m.list == t.followed {
 		return // each voting node tells the same
 	}
 	if isAlias(best.address) {
