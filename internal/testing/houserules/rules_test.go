@@ -6,9 +6,12 @@ import (
 	"go/token"
 	"go/types"
 	"io/fs"
+	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -29,46 +32,45 @@ func library(t *testing.T) []source {
 	return slices.DeleteFunc(all, func(s source) bool { return ast.IsGenerated(s.file) })
 }
 
-// sources parses every non-test file outside the skipped directories.
+// sources returns every non-test file outside the skipped directories. The tests share the syntax trees.
 func sources(t *testing.T, skipped ...string) []source {
 	t.Helper()
-	root := filepath.Join("..", "..", "..")
-	var out []source
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		rel, err := filepath.Rel(root, path)
-		if err != nil {
-			return err
-		}
-		rel = filepath.ToSlash(rel)
-		if d.IsDir() {
-			isAdapterExample := rel == "hashiraft/examples" // in another module, so no rule of the library applies
-			if slices.Contains(skipped, rel) || isAdapterExample || d.Name() == "testdata" || (rel != "." && strings.HasPrefix(d.Name(), ".")) {
-				return fs.SkipDir
-			}
-			return nil
-		}
-		if !strings.HasSuffix(rel, ".go") || strings.HasSuffix(rel, "_test.go") {
-			return nil
-		}
-		fset := token.NewFileSet()
-		file, err := parser.ParseFile(fset, path, nil, parser.ParseComments)
-		if err != nil {
-			return err
-		}
-		out = append(out, source{pkg: filepath.ToSlash(filepath.Dir(rel)), name: rel, file: file, fset: fset})
-		return nil
-	})
+	all, err := parsedTree()
 	if err != nil {
 		t.Fatal(err)
 	}
+	out := slices.DeleteFunc(slices.Clone(all), func(s source) bool {
+		return slices.ContainsFunc(skipped, func(dir string) bool { return strings.HasPrefix(s.name, dir+"/") })
+	})
 	if len(out) < 50 {
 		t.Fatalf("found only %d files: not the whole library", len(out))
 	}
 	return out
 }
+
+var parsedTree = sync.OnceValues(func() (out []source, _ error) {
+	err := fs.WalkDir(os.DirFS(moduleRoot), ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if d.IsDir() {
+			isAdapterExample := name == "hashiraft/examples" // in another module, so no rule of the library applies
+			isHidden := name != "." && strings.HasPrefix(d.Name(), ".")
+			if isAdapterExample || isHidden || d.Name() == "testdata" {
+				return fs.SkipDir
+			}
+			return nil
+		}
+		if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
+			return nil
+		}
+		fset := token.NewFileSet()
+		file, err := parser.ParseFile(fset, filepath.Join(moduleRoot, name), nil, parser.ParseComments)
+		out = append(out, source{pkg: path.Dir(name), name: name, file: file, fset: fset})
+		return err
+	})
+	return out, err
+})
 
 // raftPanics is the one place that panics: raft's logger must not return from
 // Panicf, and the group's step recovers it.

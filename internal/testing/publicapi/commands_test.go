@@ -1,4 +1,4 @@
-package control_test
+package publicapi
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 	"github.com/copycat-replication/copycat/structures/lock"
 )
 
-const timeout = 12 * time.Second
+const commandTimeout = 12 * time.Second
 
 // shell does what the data commands do, through the control protocol of a cluster in virtual time.
 type shell struct {
@@ -30,8 +30,8 @@ type shell struct {
 	ring *copycat.Keyring
 }
 
-// simulate starts three voting nodes, and any further ones as NonVoting.
-func simulate(t *testing.T, nodes int, test func(shell)) {
+// inShell starts three voting nodes, and any further ones as NonVoting.
+func inShell(t *testing.T, nodes int, test func(shell)) {
 	t.Helper()
 	configure := func(i int, cfg *copycat.Config) { cfg.SnapshotEntries, cfg.NonVoting = 10, i > 2 }
 	virtual.Run(t, virtual.Options{Nodes: nodes, Configure: configure}, func(t *testing.T, c *virtual.Cluster) { test(shell{T: t, Cluster: c}) })
@@ -39,7 +39,7 @@ func simulate(t *testing.T, nodes int, test func(shell)) {
 
 func (s shell) standIn(via int, name string) (context.Context, *mirror.Node) {
 	ctx, target := s.Operator(s.Context(), via)
-	return ctx, &mirror.Node{Dir: target, Name: name, ID: *copycat.NamedID(name), Timeout: timeout, Keyring: s.ring, Raise: true}
+	return ctx, &mirror.Node{Dir: target, Name: name, ID: *copycat.NamedID(name), Timeout: commandTimeout, Keyring: s.ring, Raise: true}
 }
 
 func (s shell) status(node int) copycat.StructureStatus {
@@ -63,7 +63,7 @@ func (s shell) ask(via int, req inquiry.Request) (last inquiry.Row) {
 	s.Helper()
 	ctx, node := s.standIn(via, "m")
 	yield := func(row inquiry.Row) error { last = row; return nil }
-	client := inquiry.Client{Dir: node.Dir, Ring: s.ring, Timeout: timeout, At: modelrig.Must(nodestatus.Locate.Call(ctx, node.Dir, node.ID))(s)}
+	client := inquiry.Client{Dir: node.Dir, Ring: s.ring, Timeout: commandTimeout, At: modelrig.Must(nodestatus.Locate.Call(ctx, node.Dir, node.ID))(s)}
 	_, err := client.Answer(ctx, req, yield)
 	if errors.Is(err, inquiry.ErrUnanswered) {
 		m := modelrig.Must(kv.Open[string](ctx, node, "m"))(s)
@@ -80,7 +80,7 @@ func (s shell) put(via int, key, value string) (revision uint64) {
 }
 
 func TestCreatedStructureIsLikeAnOpenedOne(t *testing.T) {
-	simulate(t, 4, func(s shell) {
+	inShell(t, 4, func(s shell) {
 		modelrig.Is(s, s.create(3), nil)
 		modelrig.Equal(s, s.put(0, "k", "v"), 1)
 		if err := s.create(1); !strings.Contains(fmt.Sprint(err), "exists") {
@@ -100,7 +100,7 @@ func TestCommandsCompactWhatNoProgramHasOpen(t *testing.T) {
 	long.Only(t)
 	for name, ring := range map[string]*copycat.Keyring{"plain": nil, "encrypted": modelrig.Must(copycat.ParseKeyring("1 " + strings.Repeat("11", 32)))(t)} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, 4, func(s shell) {
+			inShell(t, 4, func(s shell) {
 				var opts []kv.Option
 				if s.ring = ring; ring != nil {
 					opts = append(opts, kv.WithKeyring(ring))
@@ -136,7 +136,7 @@ func TestCommandsCompactWhatNoProgramHasOpen(t *testing.T) {
 func TestCommandsAvoidASubscriberWhoseDiskHangs(t *testing.T) {
 	for name, hung := range map[string]int{"follower": 2, "leader": 0} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, 3, func(s shell) {
+			inShell(t, 3, func(s shell) {
 				m := modelrig.Must(kv.Open[string](s.Context(), s.Node(hung), "m", kv.WithPlacement(copycat.WithPreferredDataCenter("dc1"))))(s)
 				modelrig.Must(m.Put(s.Context(), "k", "first"))(s)
 				time.Sleep(20 * time.Second)
@@ -157,7 +157,7 @@ func TestSessionOfACommandOutlivesItsNode(t *testing.T) {
 	for name, end := range map[string]func(*virtual.Cluster, int){"kill": (*virtual.Cluster).Kill, "crash": (*virtual.Cluster).Crash} {
 		for _, nodes := range []int{1, 3} {
 			t.Run(fmt.Sprint(name, nodes), func(t *testing.T) {
-				simulate(t, nodes, func(s shell) {
+				inShell(t, nodes, func(s shell) {
 					ctx, node := s.standIn(0, "l")
 					node.Create = "lock"
 					held := modelrig.Must(lock.Open(ctx, node, "l"))(s)
@@ -186,7 +186,7 @@ func TestSessionOfACommandOutlivesItsNode(t *testing.T) {
 // find returns the kind that a search for a subscriber of the map m reports, and how long it takes.
 func (s shell) find(via int) (kind string, took time.Duration) {
 	ctx, node := s.standIn(via, "m")
-	client := inquiry.Client{Dir: node.Dir, Timeout: timeout, At: modelrig.Must(nodestatus.Locate.Call(ctx, node.Dir, node.ID))(s)}
+	client := inquiry.Client{Dir: node.Dir, Timeout: commandTimeout, At: modelrig.Must(nodestatus.Locate.Call(ctx, node.Dir, node.ID))(s)}
 	began := time.Now()
 	return modelrig.Must(client.Find(ctx))(s), time.Since(began)
 }
@@ -216,7 +216,7 @@ func TestSearchDoesNotWaitForARejectedNode(t *testing.T) {
 
 func TestSearchFindsASubscriberThatHasJustRestarted(t *testing.T) {
 	long.Medium(t)
-	simulate(t, 3, func(s shell) {
+	inShell(t, 3, func(s shell) {
 		modelrig.Is(s, s.create(0), nil)
 		for _, down := range []time.Duration{0, 2 * time.Second, 4 * time.Second, 20 * time.Second} {
 			modelrig.Is(s, s.Node(2).WaitHealthy(s.Context()), nil)
