@@ -44,3 +44,9 @@
 //
 // Windows cannot rename over an open file, so there Open fails with errors.ErrUnsupported.
 package copycatbolt
+
+// Design decisions about updates and changes:
+//
+//   - The queue in which conflicting updates take turns is not replicated state. Every copy validates
+//     each update anyway, so the queue affects only fairness, and needs no place in snapshots or digests.
+//   - A panic in an Apply function rejects the change. Otherwise one bad request would stop every copy.

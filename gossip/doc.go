@@ -159,3 +159,9 @@
 //   - Copying memberlist.Members from time to time instead of taking events: it
 //     returns pointers to nodes that memberlist goes on writing to.
 package gossip
+
+// Design decisions about members and addresses:
+//
+//   - Only the nodes that dial out stay outside memberlist. Pods that can be dialed would otherwise lose each other
+//     without storage nodes. They hear of the others in gossip packets, so they need no further connection.
+//   - A node whose name does not resolve is dialed at its last address, so that the cluster survives a DNS outage.

@@ -23,3 +23,6 @@ package security
 //   - Keys are numbered. Programs with different primary keys would otherwise rotate back and forth.
 //   - A rotation rewrites the data instead of rewrapping a data key. An old key and an old backup would reveal that
 //     data key, and with it all later data.
+//   - A node on loopback without a key uses a generated key of its OS user, so that the default setup runs the same
+//     code as production. The alternative, asking the kernel who owns a socket, works only on Linux, and fails once the
+//     sender has closed the socket.

@@ -190,3 +190,7 @@ package transport
 //     tells the two kinds of host apart.
 //   - No compression across messages. One zstd stream would shrink small puts, but it costs much more CPU time, and
 //     leaks one structure's contents through the lengths of another's.
+//   - Nodes that have only a cluster key use TLS that checks no certificates. Go's TLS has no external pre-shared keys,
+//     and a certificate derived from the key would let anyone who connects test guesses of the key.
+//   - A node that only dials out makes a new connection for each purpose, on request. With yamux, one multiplexed
+//     connection held a link of 50 Mbit/s and 80 ms to 13 Mbit/s, or delayed small messages by 650 ms.

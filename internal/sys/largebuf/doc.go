@@ -12,3 +12,9 @@
 // The users are a follower's mailbox and Raft, an append until it is durable, the WAL's cache, and a subscription until
 // its state machine has returned. Every other read of the cache, and every send, keeps the buffer.
 package largebuf
+
+// Design decisions about buffers:
+//
+//   - A buffer is reused only if every reader of its entries has counted itself, and the ordinary read of the log keeps
+//     it permanently. If every reader had to release its buffers instead, one forgotten reader would send wrong data.
+//     Now it costs an allocation.

@@ -30,3 +30,10 @@
 // therefore counts only for the next term in the log, whose leader repeats it. Checkpoints are not part of
 // the applied state: a replica that loses one only waits longer.
 package lease
+
+// Design decisions about leases:
+//
+//   - A session that has paused its keep-alives expires when its node's replica stops answering. Waiting for gossip to
+//     declare the node dead would delay a sharded store's takeover by a minute.
+//   - A full disk ends a lease only if the structure has something to write, because every idle lock would otherwise be
+//     lost.

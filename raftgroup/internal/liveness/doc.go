@@ -6,3 +6,10 @@
 // [Exits] holds what the nodes that shut down report. [Trackers] names the ways in which replicas combine that evidence.
 // The caller sends the pings and wakes the groups.
 package liveness
+
+// Design decisions about timeouts:
+//
+//   - Every late reply to a ping lengthens the election timeouts. If a single late reply were ignored as an outlier, a
+//     link that stalls repeatedly would cause an election at each stall.
+//   - A node suspects a distant leader only after 500 ms of silence, because one TCP retransmission could otherwise
+//     depose the leader.

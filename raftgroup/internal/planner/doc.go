@@ -14,3 +14,12 @@
 // data centers that the options list for the voters), newdisk.go (the copies on a replaced disk),
 // rescue.go (the votes of nodes that shut down), heirs.go (which nodes get those votes).
 package planner
+
+// Design decisions about placing votes:
+//
+//   - Shutdown moves only the votes that a quorum needs. Moving all replicas, as Leave does, would copy data on every
+//     restart.
+//   - A data center in WithVoterDataCenters regains its voter once a node there has been up for a minimum time. The
+//     alternative, a timer on the leader, would restart with each new leader.
+//   - While a standby site is unreachable, all its replicas stay in their groups as learners, because a new leader
+//     cannot tell which of them is the most advanced.

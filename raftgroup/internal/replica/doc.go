@@ -81,3 +81,12 @@ package replica
 //
 // The reserve is only free space, which another program can take. So the WAL also holds a ballast file, and removes it
 // when such a write finds the disk full.
+
+// Design decisions about followers and learners:
+//
+//   - A leader remembers the appends that a busy follower has refused, and resends them later. If the leader reported
+//     those appends to Raft as lost, Raft would resend everything in flight.
+//   - The leader removes a learner whose node is down, and the node parks the replica when it returns. If the learner
+//     stayed a member, TakeSnapshot, Compact and log compaction would each need an exception for it.
+//   - Compact removes the learners of non-voting nodes that have shut down, but not of unreachable nodes. An
+//     unreachable node may still be serving the values that Compact is meant to erase.

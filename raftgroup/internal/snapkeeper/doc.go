@@ -26,3 +26,13 @@
 //
 // TestInvariants checks them on groups of three and five keepers.
 package snapkeeper
+
+// Design decisions about snapshots:
+//
+//   - A snapshot has one producer, and crosses the WAN whole. If each data center produced its own snapshot, a slow
+//     Capture would pause a subscriber in every data center at once. Sending only changed chunks saves little when many
+//     small keys change.
+//   - A snapshot is due after 1 GiB of log, however large the state is. With a longer wait, a member with little disk
+//     space could not compact in time.
+//   - While only one replica has a snapshot, that replica keeps the log that the snapshot covers. If the snapshot file
+//     were lost, deleted entries could not be put back into the WAL.

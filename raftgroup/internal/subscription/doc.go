@@ -41,3 +41,20 @@
 // A Durable resumes from its stored position (resume.go), and may take its changes in batches (batch_commits.go).
 // Its failures outlast the subscription (database.go). No load erases data that only the subscriber has (existing.go).
 package subscription
+
+// Design decisions about subscriptions:
+//
+//   - One time limit ends the propose channel, although it delays the close of the error channel. No channel shows
+//     whether a loop is still working on its last commit. Shorter limits for loops that looked idle left slow loops
+//     blocked in a send.
+//   - Once a program overwrites a slice that it has sent, the propose channel refuses all further changes. Refusing
+//     only that slice would leave gaps in the program's changes. A program that reuses a pool of buffers could also
+//     still corrupt one change per buffer.
+//   - A TypedMachine records its kind as a flag on its changes, and not in the applied state. The flag commits together
+//     with the first change, and needs no feature level. A snapshot that a follower began before the flag is still
+//     replaced by one from the TypedMachine, because only a new feature level could void that snapshot.
+//   - A replay is compared with a digest of up to a minute ago, and not with each change. An exact check would need a
+//     second durable write before each acknowledgement. A snapshot at each stop would cost twenty times as much as a
+//     digest, and miss every kill.
+//   - Results that ApplyCommits returns together with an error are ignored, because the state machine's transaction may
+//     have been rolled back.
