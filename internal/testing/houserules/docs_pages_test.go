@@ -183,6 +183,21 @@ func TestPagesAreShort(t *testing.T) {
 	}
 }
 
+// TestManualIsShort limits README.md and the pages in docs together. It counts all words outside fenced blocks, as wc -w does.
+func TestManualIsShort(t *testing.T) {
+	t.Parallel()
+	const maxWords = 53_000
+	words := 0
+	for file, text := range manual(t) {
+		if file == "README.md" || strings.HasPrefix(file, "docs/") {
+			words += len(strings.Fields(fencedBlock.ReplaceAllString(text, "")))
+		}
+	}
+	if words > maxWords {
+		t.Errorf("README.md and docs have %d words outside fenced blocks, more than %d: drop whole cases, and do not shorten sentences", words, maxWords)
+	}
+}
+
 // testedExamples returns the unindented code of the examples, without the Example functions that go test only compiles.
 func testedExamples(t *testing.T) string {
 	t.Helper()
