@@ -218,7 +218,7 @@ func (srv rpcServer) serveDisowned(request []byte) (wire.ProtoMessage, error) {
 	return &wire.Sessions{Sessions: srv.host.subscribers.disowned(s, req.Sessions)}, nil
 }
 
-// serveKey wraps every error in ErrRefused, because an untyped failure marks a release without this method.
+// serveKey wraps every error in ErrRefused, because release 0.15 takes an untyped failure for "the node has the key".
 func (srv rpcServer) serveKey(ctx context.Context, request []byte) (wire.ProtoMessage, error) {
 	body, err := serveReplica(srv, request, func(g *replica.Replica, req *grouppb.KeyRequest) (wire.ProtoMessage, error) {
 		return replica.Ask(ctx, g, replica.HasKey{Key: req.Key})

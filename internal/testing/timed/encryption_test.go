@@ -225,17 +225,17 @@ func TestRotationWaitsForAnAbsentSubscriberUntilItsSessionExpires(t *testing.T) 
 // withoutKeyMethod makes one node answer the question for a key as it answers any method that it does not know.
 type withoutKeyMethod struct {
 	api.Network
-	released id.Node
+	failing id.Node
 }
 
 func (n withoutKeyMethod) Call(ctx context.Context, to id.Node, method uint16, request []byte) ([]byte, error) {
-	if to == n.released && method == 21 {
+	if to == n.failing && method == 21 {
 		method = 0
 	}
 	return n.Network.Call(ctx, to, method, request)
 }
 
-func TestOlderSubscriberDoesNotHoldUpARotation(t *testing.T) {
+func TestNodeThatAnswersWithAnErrorHoldsUpARotation(t *testing.T) {
 	run(t, func(t *testing.T, c *cluster) {
 		tune := c.Tune
 		c.Tune = func(cfg *raftgroup.Config) {
@@ -243,14 +243,11 @@ func TestOlderSubscriberDoesNotHoldUpARotation(t *testing.T) {
 			cfg.Network = withoutKeyMethod{cfg.Network, c.Nodes[1].ID}
 		}
 		c.Nodes[3].Start()
-		ring, upgraded := c.keyring(1), c.keyring(1)
+		ring := c.keyring(1)
 		c.subscribeKeyed(3, ring).after(0)
 		c.subscribeKeyed(1, c.keyring(1)).after(0)
-		c.subscribeKeyed(2, upgraded).after(0)
 		c.rotate(ring, 2)
-		c.wantBlocked(3, fmt.Sprintf("begun: node %s lacks it", c.Nodes[2].ID))
-		c.must(upgraded.Add(2, keySecret(2)))
-		c.awaitOnlyKey(3, 2)
+		c.wantBlocked(3, fmt.Sprintf("begun: node %s does not answer", c.Nodes[1].ID))
 	})
 }
 

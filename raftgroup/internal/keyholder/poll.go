@@ -10,8 +10,8 @@ import (
 )
 
 // A rotation is irreversible, and ends the subscribers that lack the new key. So the replica that wants one first
-// asks every node that has a session. The check is not in the log, so it needs no feature level. A node of a
-// release without the method does not hold a rotation up. A node that is down does, until its sessions expire.
+// asks every node that has a session. The check is not in the log, so it needs no feature level. A node that is down
+// or answers with an error holds the rotation up, until its sessions expire.
 
 // A blocked rotation polls again after a pause that doubles from the first to the last of these.
 const firstKeyPause, lastKeyPause = 500 * time.Millisecond, 4 * time.Second

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -124,14 +123,13 @@ func (s *Session) pollKey(g *Replica, key crypt.Key) {
 	})
 }
 
-// askForKey returns the obstacle on a node, or "".
+// askForKey returns the obstacle on a node, or "" if the node has answered that it has the key.
 func askForKey(h *hostenv.Env, node id.Node, req *grouppb.KeyRequest) string {
 	var resp grouppb.KeyResponse
-	err := h.Ask(h.Ctx, node, wire.MethodKey, req, &resp)
-	if _, lost := errors.AsType[hostenv.CallError](err); lost || errors.Is(err, wire.ErrRefused) || errors.Is(err, api.ErrUnknownGroup) {
+	if err := h.Ask(h.Ctx, node, wire.MethodKey, req, &resp); err != nil {
 		return "does not answer"
 	}
-	return resp.Obstacle // after any other error, the node's release lacks the method
+	return resp.Obstacle
 }
 
 // keyPolled is the result of a poll.
