@@ -92,7 +92,7 @@ func (h *Host) HandOver() {
 // hasNearSuccessor reports whether a voter that is not distant has answered since this node began to stop.
 func (h *Host) hasNearSuccessor(g *replica.Replica) bool {
 	for _, node := range g.SharedStatus().Voters {
-		if h.env.HasAnswered(node) && !h.rt.Silence.IsDistant(node) {
+		if h.rt.Exits.HasAnswered(node) && !h.rt.Silence.IsDistant(node) {
 			return true
 		}
 	}

@@ -42,7 +42,6 @@ func (h *Host) PeerUp(node id.Node, incarnation uint64) {
 	h.rt.Disconnections.Remove(node)
 	h.rt.Exits.Connected(node)
 	h.rt.Restarts.Connected(node, incarnation, h.env.Clock.Now())
-	h.env.ForgetStopping(node)
 	h.rt.CheckOwner(node)
 	for _, g := range h.registry.replicas() {
 		if st := g.SharedStatus(); !st.Quiet && concerns(st, node) {

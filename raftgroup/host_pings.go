@@ -110,7 +110,7 @@ func (pg pinger) handleNode(from id.Node, payload []byte) error {
 		}
 		h.rt.Watch.Contacted(from)
 		if m.Stopping {
-			h.env.NoteStopping(from)
+			h.rt.Exits.NoteHandOver(from, h.env.Clock.Now())
 			peers, _ := pg.electionPeers(from)
 			pg.connect(peers)
 		}
@@ -121,7 +121,9 @@ func (pg pinger) handleNode(from id.Node, payload []byte) error {
 			return err
 		}
 		defer h.rt.Watch.Heard(from, m.Incarnation) // when those that it refuses do not pass for sound any more
-		h.env.NotePong(from)
+		if h.env.Stopping.Load() {
+			h.rt.Exits.NoteAnswer(from)
+		}
 		h.rt.Watch.Compare(from, m.Digest, h.rt.Pairs.Expected(from))
 		for _, l := range m.Refused {
 			key, err := wire.GroupKey(l)

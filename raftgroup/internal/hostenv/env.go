@@ -42,7 +42,6 @@ type Env struct {
 	stalled       sync.Map                   // id.Node to time.Time: when a snapshot last did not come from there
 	stalledCalls  sync.Map                   // the same, for the answer to a question that goes round
 	slowNeighbors slowNeighbors
-	stopping      stoppingNodes
 	logProbe      atomic.Pointer[LogProbe] // to which the log owes an answer; nil: it owes none
 	randMu        sync.Mutex               // guards Random
 

@@ -10,11 +10,20 @@ import (
 	"github.com/copycat-replication/copycat/raftgroup/internal/lazymap"
 )
 
-// exitFor is how long the report of a node that shuts down counts. The node repeats it until it closes its replicas.
-const exitFor = 2 * time.Second
+const (
+	// exitFor is how long the report of a node that shuts down counts. The node repeats it until it closes its replicas.
+	exitFor = 2 * time.Second
+	// handOverFor is how long the ping that begins a hand-over counts. By then the node's leaders find it silent.
+	handOverFor = 10 * time.Second
+)
 
-// Exits holds the reports of the nodes that shut down, this one included. Gossip would take longer than a shutdown
-// to spread what they say. It is safe for concurrent use.
+// Exits holds what the nodes that shut down say. Gossip would take longer than a shutdown to spread it.
+// It is safe for concurrent use.
+//
+// A shutdown has two stages, each with its own message:
+//
+//  1. The node repeats an [ExitReport] while votes move. It still campaigns and leads. This node's own reports count too.
+//  2. If the node has distant voters, it sends one ping and hands its leaderships over. It accepts no leadership any more.
 type Exits struct {
 	mu         sync.Mutex
 	reportedAt time.Time
@@ -23,6 +32,9 @@ type Exits struct {
 	silent     map[id.Node]time.Time
 	waiting    map[id.Node]exitWait
 	stopped    map[id.Node]bool // reported as stopping, and not connected since
+
+	handingOver map[id.Node]time.Time // when the ping arrived
+	answered    map[id.Node]bool      // a ping, since this node's own hand-over began
 }
 
 // exitWait is the last report of a node that waits.
@@ -75,11 +87,42 @@ func (x *Exits) HasStopped(node id.Node) bool {
 	return x.stopped[node]
 }
 
+// NoteHandOver records a node's ping that it begins its hand-over.
+func (x *Exits) NoteHandOver(node id.Node, now time.Time) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	maps.DeleteFunc(x.handingOver, func(_ id.Node, at time.Time) bool { return now.Sub(at) >= handOverFor })
+	lazymap.Put(&x.handingOver, node, now)
+}
+
+// IsHandingOver reports whether another node has recently begun its hand-over, and has not connected since.
+func (x *Exits) IsHandingOver(node id.Node, now time.Time) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	at, hasBegun := x.handingOver[node]
+	return hasBegun && now.Sub(at) < handOverFor
+}
+
+// NoteAnswer records that a node has answered a ping during this node's hand-over.
+func (x *Exits) NoteAnswer(node id.Node) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	lazymap.Put(&x.answered, node, true)
+}
+
+// HasAnswered reports whether a node has answered a ping during this node's hand-over.
+func (x *Exits) HasAnswered(node id.Node) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.answered[node]
+}
+
 // Connected records a new connection with a node, which may have restarted.
 func (x *Exits) Connected(node id.Node) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	delete(x.stopped, node)
+	delete(x.handingOver, node)
 }
 
 // Any reports whether some node shuts down.

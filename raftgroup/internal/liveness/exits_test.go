@@ -41,6 +41,22 @@ func TestOrderlyStopIsRememberedUntilTheNodeConnects(t *testing.T) {
 	}
 }
 
+func TestOnlyThePingBeginsAHandOver(t *testing.T) {
+	t.Parallel()
+	var x Exits
+	node, now := id.Node{1}, time.Unix(1, 0)
+	if x.Note(ExitReport{From: node, Stopping: []id.Node{node}}, now); x.IsHandingOver(node, now) {
+		t.Error("a node that only moves its votes cannot become a leader")
+	}
+	x.NoteHandOver(node, now)
+	if !x.IsHandingOver(node, now.Add(exitFor)) || x.IsHandingOver(node, now.Add(handOverFor)) {
+		t.Errorf("the ping does not count for %v", handOverFor)
+	}
+	if x.Connected(node); x.IsHandingOver(node, now) {
+		t.Error("a node that has connected again cannot become a leader")
+	}
+}
+
 func TestEachNodeInsistsForItself(t *testing.T) {
 	t.Parallel()
 	var x Exits

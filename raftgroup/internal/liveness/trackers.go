@@ -15,7 +15,7 @@ type Trackers struct {
 	Disconnections Disconnections
 	Exits          Exits
 
-	env *hostenv.Env // has gossip's view, and the nodes that have announced their shutdown
+	env *hostenv.Env // has gossip's view
 }
 
 // NewTrackers returns trackers that suspect no node.
@@ -33,7 +33,7 @@ func (t *Trackers) AnyUnresponsive() bool { return t.Refusals.Any() || t.Silence
 
 // HasExited reports whether a node's process is ending or has ended, while its link works.
 func (t *Trackers) HasExited(node id.Node, now time.Time) bool {
-	return t.env.IsStopping(node, now) || t.Refusals.Refuses(node)
+	return t.Exits.IsHandingOver(node, now) || t.Refusals.Refuses(node)
 }
 
 // IsLinkSuspected reports whether a distant node is silent although its process has not exited.
@@ -43,7 +43,7 @@ func (t *Trackers) IsLinkSuspected(node id.Node, now time.Time) bool {
 
 // IsAway reports whether a node is stopping or unresponsive, so that it cannot take over a leadership.
 func (t *Trackers) IsAway(node id.Node, now time.Time) bool {
-	return t.env.IsStopping(node, now) || t.IsUnresponsive(node)
+	return t.Exits.IsHandingOver(node, now) || t.IsUnresponsive(node)
 }
 
 // IsDisconnected reports whether a node's connection has broken, or gossip does not list the node as alive.

@@ -64,7 +64,7 @@ func (d *leaderDuties) act(g *Replica, actions []rebalance.Action) {
 			g.emit(api.Event{Kind: api.EventReplicaLost, Replica: a.Replica, Node: a.Node})
 		case rebalance.TransferLeadership:
 			// A node that shuts down ignores the transfer, and Raft would take no proposals until it gives up.
-			if !g.host.IsStopping(g.state.Members[a.To], g.now) {
+			if !g.host.Exits.IsHandingOver(g.state.Members[a.To], g.now) {
 				d.transferLead(g, a.To, a.Why)
 			}
 		case rebalance.ChangeMembers:

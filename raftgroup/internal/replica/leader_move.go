@@ -72,7 +72,7 @@ func (HandOver) serve(g *Replica, reply func(bool, error)) {
 	}
 	v := g.leader.view(g, g.host.LiveNodes())
 	v.Centers = dataCenters(v.Nodes, g.host.Node)
-	to, possible := g.leader.rebalancer.SuccessorAtShutdown(v, isAway, g.host.HasAnswered)
+	to, possible := g.leader.rebalancer.SuccessorAtShutdown(v, isAway, g.host.Exits.HasAnswered)
 	if to != 0 && !v.ChangePending { // Raft does not campaign with a membership change pending
 		g.quietness.offer = nil
 		g.quietness.wakeUp(g, id.Node{})
