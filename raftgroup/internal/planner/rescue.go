@@ -40,16 +40,22 @@ func (v *View) rescue(d *Decision) bool {
 	const why = "too few voters would be left after a shutdown"
 	d.Waits, d.Pending, d.Rescues = why, true, true
 	for _, s := range swaps {
-		if !v.haveCaughtUp(d, []id.Node{s.heir}) || !mayMove || d.Change != nil {
-			continue
-		}
-		l, next := v.learnerOn(s.heir), slices.Clone(v.Voters)
-		if next[slices.Index(next, s.old)] = l; v.isSafe(next, true) {
-			d.Change = []*raftpb.ConfChangeSingle{SingleChange(raftpb.ConfChangeAddNode, l), SingleChange(raftpb.ConfChangeAddLearnerNode, s.old)}
-			d.Why = why
+		hasCopy := v.haveCaughtUp(d, []id.Node{s.heir}) // all heirs get copies at once, but one vote moves at a time
+		if hasCopy && mayMove && d.Change == nil {
+			v.swapIfSafe(d, s, why)
 		}
 	}
 	return true
+}
+
+// swapIfSafe makes the heir's learner a voter, and the old voter a learner.
+func (v *View) swapIfSafe(d *Decision, s swap, why string) {
+	heir, next := v.learnerOn(s.heir), slices.Clone(v.Voters)
+	next[slices.Index(next, s.old)] = heir
+	if v.isSafe(next, true) {
+		d.Change = []*raftpb.ConfChangeSingle{SingleChange(raftpb.ConfChangeAddNode, heir), SingleChange(raftpb.ConfChangeAddLearnerNode, s.old)}
+		d.Why = why
+	}
 }
 
 // isInsisted reports whether the node of some member has stopped holding back the last resort.

@@ -55,9 +55,15 @@ func (ask NeedsNode) serve(g *Replica, reply func(Need, error)) {
 		reply(NeedNone, nil)
 		return
 	}
-	need, leader := ask.judge(g), g.state.Members[id.Replica(g.lead)]
-	switch {
-	case need != NeedMoves:
+	need := ask.judge(g)
+	if need == NeedMoves {
+		ask.wakeLeader(g)
+	}
+	reply(need, nil)
+}
+
+func (ask NeedsNode) wakeLeader(g *Replica) {
+	switch leader := g.state.Members[id.Replica(g.lead)]; {
 	case g.isLeader():
 		g.quietness.wakeUp(g, id.Node{})
 	case ask.Answers[leader] == api.Down:
@@ -66,7 +72,6 @@ func (ask NeedsNode) serve(g *Replica, reply func(Need, error)) {
 		g.quietness.wakeUp(g, id.Node{})
 		g.tellReplica(id.Replica(g.lead), encodeQuiet(grouppb.Quiet_WAKE, 0, 0))
 	}
-	reply(need, nil)
 }
 
 func (ask NeedsNode) judge(g *Replica) Need {
@@ -115,15 +120,16 @@ func (ask NeedsNode) judgeRescue(g *Replica) Need {
 	// Only the leader sees the copy arrive, and it stays the leader only while its voters run.
 	leader := g.state.Members[id.Replica(g.lead)]
 	leaderWaits := !g.isLeader() && ask.Answers[leader] == api.Stops && g.host.Exits.Waits(leader, g.now)
+	isVoter := votes(g.state.Conf, uint64(g.self)) // no copy depends on a learner
+	isCopying := isVoter && certain == planner.CopyInFlight
 	switch {
 	case certain == planner.CanVote:
 		return NeedMoves
 	case hoped > certain:
 		return NeedAnswers
-	case !votes(g.state.Conf, uint64(g.self)): // no copy depends on a learner
-	case certain == planner.CanCopy, certain == planner.CopyInFlight && g.isLeader():
+	case isVoter && certain == planner.CanCopy, isCopying && g.isLeader():
 		return NeedMoves
-	case certain == planner.CopyInFlight && leaderWaits:
+	case isCopying && leaderWaits:
 		return NeedAnswers
 	}
 	return ask.judgeWithoutMoves(g)
