@@ -38,14 +38,9 @@ func (dismissal) serve(g *Replica, reply func(struct{}, error)) {
 		done(errChangeInFlight(g))
 		return
 	}
-	var nonce [16]byte
-	if err := g.host.ReadRandom(nonce[:]); err != nil {
-		done(err)
-		return
-	}
 	g.log.Info("changing the membership", "why", "a Compact removes the learners of nodes that have shut down", "change", cc.Changes)
 	g.quietness.wakeUp(g, id.Node{})
-	g.records.awaitRecord(g, nonce, func() error { return g.leader.proposeConf(g, cc, nonce) }, func(o grouplog.Outcome, err error) {
+	g.leader.changeLearners(g, cc, func(o grouplog.Outcome, err error) {
 		if err == nil && !o.OK {
 			err = fmt.Errorf("group %s: %w: the membership change had no effect", g.key, api.ErrBusy)
 		}

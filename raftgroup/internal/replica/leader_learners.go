@@ -119,17 +119,23 @@ func (d *leaderDuties) proposeLearners(g *Replica, batch []readyReplica) {
 			r.reply(&grouppb.ReadyResponse{}, err)
 		}
 	}
-	var nonce [16]byte
-	if err := g.host.ReadRandom(nonce[:]); err != nil {
-		done(grouplog.Outcome{}, err)
-		return
-	}
 	cc := new(raftpb.ConfChangeV2)
 	for _, r := range batch {
 		repeated := slices.ContainsFunc(cc.Changes, func(c *raftpb.ConfChangeSingle) bool { return c.GetNodeId() == r.request.Replica })
 		if !repeated {
 			cc.Changes = append(cc.Changes, planner.SingleChange(raftpb.ConfChangeAddLearnerNode, id.Replica(r.request.Replica)))
 		}
+	}
+	d.changeLearners(g, cc, done)
+}
+
+// changeLearners proposes a change that a caller waits for, and calls done when it is applied. The change must only add
+// or remove learners, which affects no quorum. Every change of the voters is the planner's decision.
+func (d *leaderDuties) changeLearners(g *Replica, cc *raftpb.ConfChangeV2, done func(grouplog.Outcome, error)) {
+	var nonce [16]byte
+	if err := g.host.ReadRandom(nonce[:]); err != nil {
+		done(grouplog.Outcome{}, err)
+		return
 	}
 	g.records.awaitRecord(g, nonce, func() error { return d.proposeConf(g, cc, nonce) }, done)
 }
