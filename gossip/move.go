@@ -171,9 +171,13 @@ func (g *Gossip) tellOfMove(member netip.AddrPort, former *net.TCPAddr, everyone
 	defer cancel()
 	for range moveAttempts {
 		found, err := g.scoutAs(ctx, member.String(), true)
-		switch {
-		case err != nil || found.cluster != g.cluster() || found.holds == g.address() || g.isOutside():
+		if err != nil {
 			return err
+		}
+		areBothMembers := found.cluster == g.cluster() && !g.isOutside()
+		switch {
+		case !areBothMembers || found.holds == g.address():
+			return nil
 		case found.holds.String() == former.String():
 			if err = g.farewell(ctx, former, member); err == nil && !everyone {
 				err = g.pause(ctx, g.timing.settle) // or the new address would overtake the farewell

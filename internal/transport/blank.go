@@ -30,7 +30,12 @@ type blank struct {
 
 // assignable reports whether a blank connection can get this purpose.
 func (p purpose) assignable() bool {
-	return p == purposeUrgent || p == purposeMessages || p == purposeCalls || p == purposeControl
+	switch p {
+	case purposeUrgent, purposeMessages, purposeCalls, purposeControl:
+		return true
+	default:
+		return false
+	}
 }
 
 // keepBlank takes over a blank connection. The next dial on that path uses it.

@@ -15,11 +15,13 @@ const maxMessageHead = 64
 
 // bodyInBuffer reads the body of a frame. The buffer is nil unless it holds the body.
 func (f *frameReader) bodyInBuffer(size int, kind byte, compressed bool) (body []byte, buffer *largebuf.Buffer, err error) {
+	beginsMessage := kind == frameMessages || kind == framePiece
+	wantsBuffer := size >= largebuf.MinBytes && f.pool != nil
 	switch {
 	case compressed:
 	case kind == framePieceMore && size <= len(f.room):
 		body, buffer = f.room[:size], f.roomOf
-	case (kind == frameMessages || kind == framePiece) && size >= largebuf.MinBytes && f.pool != nil:
+	case beginsMessage && wantsBuffer:
 		if buffer, err = f.bufferForMessage(size); err != nil {
 			return nil, nil, err
 		} else if buffer != nil {
@@ -46,7 +48,8 @@ func (f *frameReader) bufferForMessage(bodySize int) (*largebuf.Buffer, error) {
 	d := decoder{rest: head}
 	_, payloadSize := d.messageHead(id.Group{}, true)
 	size := len(head) - len(d.rest) + int(min(payloadSize, keepScratch))
-	if d.failed || size < bodySize || size > keepScratch {
+	hasOtherMessages, isTooLarge := size < bodySize, size > keepScratch
+	if d.failed || hasOtherMessages || isTooLarge {
 		return nil, nil
 	}
 	return f.pool.Get(size), nil
