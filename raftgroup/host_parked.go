@@ -163,7 +163,7 @@ func (p *parkedReplica) nodeObjection(h *Host) string {
 }
 
 // outdated is why a parked replica is erased that the leader does not call reusable.
-const outdated = "its group has dropped the log after its snapshot or rotated its key, or has a leader of an older release"
+const outdated = "its group has dropped the log after its snapshot or rotated its key"
 
 // groupObjection asks the leader, and says why the replica must go, or returns "".
 func (p *parkedReplica) groupObjection(env *hostenv.Env) string {

@@ -24,7 +24,7 @@ const (
 type unusable struct {
 	Node    id.Node
 	Cause   string
-	InDoubt bool `json:"Unresolved,omitempty"` // release 0.14 knows it by that name
+	InDoubt bool `json:"Unresolved,omitempty"` // release 0.15 knows it by that name
 	TooOld  bool `json:",omitempty"`           // see transport.ErrOlderVersion
 }
 

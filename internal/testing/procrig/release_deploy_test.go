@@ -155,8 +155,8 @@ func TestReleaseLeadsADeploy(t *testing.T) {
 	}
 }
 
-// Copies of this build have a default digest, and those of release 0.14 have none. Neither an upgrade nor a rollback
-// may raise a false alarm or stop the snapshots, with two subscribers or three.
+// Neither an upgrade nor a rollback may make the default digests raise a false alarm or stop the snapshots, with two
+// subscribers or three.
 func TestReleaseSharesATypedMachine(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)

@@ -43,7 +43,7 @@ func (t *Tracker) Call(ctx context.Context, via *transport.Transport, to id.Node
 	return answer, err
 }
 
-// Admit returns a request without its stamp, or else the answer that refuses it. A released build's request has no
+// Admit returns a request without its stamp, or else the answer that refuses it. A request of release 0.14 has no
 // stamp, and is admitted.
 func (t *Tracker) Admit(from id.Node, message []byte) (request, refusal []byte) {
 	request, theirs, stamped := cutStamp(message)
