@@ -121,3 +121,69 @@ func rewrite(tx *Tx, key int, _ copycat.Commit) (int, error) {
 	value[0]++
 	return 0, items.Put(benchKey(key), value)
 }
+
+// BenchmarkScans reports the CPU time per key of a scan in each kind of transaction, and of MoveBucket. It uses no node.
+func BenchmarkScans(b *testing.B) {
+	for _, c := range []struct{ keys, valueSize int }{{10_000, 200}, {100, 256 << 10}} {
+		b.Run(fmt.Sprint(c.valueSize, " B"), func(b *testing.B) { benchmarkScans(b, c.keys, c.valueSize) })
+	}
+}
+
+func benchmarkScans(b *testing.B, keys, valueSize int) {
+	db, err := bolt.Open(tempPath(b), 0o600, &bolt.Options{NoSync: true})
+	check(b, err)
+	defer db.Close()
+	other := []byte("other")
+	check(b, db.Update(func(tx *bolt.Tx) error {
+		items, err := tx.CreateBucket(itemsBucket)
+		for n := 0; n < keys && err == nil; n++ {
+			err = items.Put(benchKey(n), make([]byte, valueSize))
+		}
+		_, otherErr := tx.CreateBucket(other)
+		return errors.Join(err, otherErr)
+	}))
+	each := func(_, _ []byte) error { return nil }
+	scan := func(tx *Tx) error { return tx.Bucket(itemsBucket).ForEach(each) }
+	for _, c := range []struct {
+		name string
+		call func(*bolt.Tx) error
+	}{
+		{"bbolt", func(stored *bolt.Tx) error { return stored.Bucket(itemsBucket).ForEach(each) }},
+		{"bbolt with copies", func(stored *bolt.Tx) error {
+			var copies arena
+			return stored.Bucket(itemsBucket).ForEach(func(key, value []byte) error { return each(copies.clone(key), copies.clone(value)) })
+		}},
+		{"Read", func(stored *bolt.Tx) error { return scan(newTx(newOverlay(stored), reading)) }},
+		{"Apply", func(stored *bolt.Tx) error { return scan(newTx(newOverlay(stored), applying)) }},
+		{"Apply after writes", func(stored *bolt.Tx) error {
+			tx := newTx(newOverlay(stored), applying)
+			for n := range 20 {
+				check(b, tx.Bucket(itemsBucket).Put(benchKey(n*keys/20), nil))
+			}
+			return scan(tx)
+		}},
+		{"Update", func(stored *bolt.Tx) error {
+			tx := newTx(newOverlay(stored), recording)
+			err := scan(tx)
+			tx.reads().sum(tx.overlay) // for the proposal
+			tx.reads().sum(tx.overlay) // for the validation
+			return err
+		}},
+		{"MoveBucket", func(stored *bolt.Tx) error {
+			o := newOverlay(stored)
+			tx := newTx(o, applying)
+			check(b, tx.MoveBucket(itemsBucket, nil, tx.Bucket(other)))
+			return new(flusher).flush(o.root, o.root.stored) // without the commit
+		}},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			before := cpuTime(b)
+			for b.Loop() {
+				stored, err := db.Begin(true)
+				check(b, err)
+				check(b, errors.Join(c.call(stored), stored.Rollback()))
+			}
+			b.ReportMetric(float64(cpuTime(b)-before)/float64(b.N*keys), "cpu-ns/key")
+		})
+	}
+}

@@ -208,12 +208,19 @@ func (b *Bucket) ForEach(each func(key, value []byte) error) error {
 
 // ForEachBucket is ForEach for the nested buckets only.
 func (b *Bucket) ForEachBucket(each func(name []byte) error) error {
-	return b.ForEach(func(key, value []byte) error {
-		if value != nil {
-			return nil
+	if err := b.tx.checkOpen(); err != nil {
+		return err
+	}
+	c := b.Cursor()
+	for e := c.first(); e.exists(); e = c.step(forward) {
+		if !e.isBucket() {
+			continue
 		}
-		return each(key)
-	})
+		if err := each(b.tx.lend(e.key)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // BucketStats has those fields of bbolt's BucketStats that do not depend on pages.

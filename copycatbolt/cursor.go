@@ -10,6 +10,7 @@ type Cursor struct {
 	walker walker
 	place  place
 	key    []byte
+	noted  int // the index of the bucket's span that has the key, if its reads are recorded
 }
 
 // place says how a cursor's position relates to its key.
@@ -67,20 +68,39 @@ func (c *Cursor) seek(from start) entry {
 	return c.arrive(from, c.walker.seek(from))
 }
 
-// move is step for the caller. A read-only scan has nothing to merge, note or copy, which would cost several times as much as bbolt's step.
+// move is step for the caller. A read-only scan has nothing to merge, note or copy, so it goes straight to bbolt.
 func (c *Cursor) move(d direction) (key, value []byte) {
 	w, tx := &c.walker, c.bucket.tx
-	continuesScan := w.direction == d && w.ahead.exists()
-	if isPlain := tx.mode == reading && tx.overlay != nil && continuesScan && w.node.path != topLevel; !isPlain {
+	if tx.overlay == nil || !w.canAdvance(d) {
 		return c.lend(c.step(d))
+	}
+	if tx.Writable() || w.node.path == topLevel {
+		return c.advance(d)
 	}
 	tx.overlay.inFile++
 	w.move()
 	tx.overlay.inFile--
-	if w.ahead.exists() {
+	if w.isStored = w.ahead.exists(); w.isStored {
 		c.key = w.ahead.key
 	}
 	return w.ahead.key, w.ahead.value
+}
+
+// advance is move without a search, which would cost several times as much as bbolt's step.
+func (c *Cursor) advance(d direction) (key, value []byte) {
+	b := c.bucket
+	if b.node.isDeleted() {
+		return nil, nil
+	}
+	found := c.walker.advance()
+	if found.key == nil {
+		return c.lend(c.arrive(start{direction: d, key: c.key}, entry{}))
+	}
+	key, value = b.tx.lend(found.key), b.tx.lend(found.value)
+	if c.key = found.key; b.isRecorded() {
+		b.spans[c.noted].extend(d, found.key)
+	}
+	return key, value
 }
 
 func (c *Cursor) step(d direction) entry {
@@ -95,6 +115,7 @@ func (c *Cursor) step(d direction) entry {
 func (c *Cursor) arrive(from start, found entry) entry {
 	if c.bucket.isRecorded() {
 		c.bucket.noteSpan(searched(from, found))
+		c.noted = len(c.bucket.spans) - 1
 	}
 	if found.exists() {
 		c.place, c.key = atKey, found.key

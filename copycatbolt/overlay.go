@@ -49,6 +49,7 @@ type node struct {
 	found  entry
 
 	written  *btree.BTreeG[entry] // nil until the first write
+	revision uint64               // counts the changes of written
 	hidden   map[string]entry     // the stored entries that were deleted or replaced
 	children map[string]*node     // all created buckets, and the stored ones that were opened
 	skipped  [2]hiddenRun         // for each direction
@@ -171,10 +172,6 @@ const treeDegree = 16
 
 // replace puts next in the place of old, which lookup has returned for the key. Either may be none.
 func (n *node) replace(key []byte, old, next entry) {
-	if n.written == nil {
-		n.written = btree.NewWithFreeListG(treeDegree, keyLess, btree.NewFreeListG[entry](0))
-		n.hidden = map[string]entry{}
-	}
 	step := undoStep{node: n, sequence: n.sequence, key: key, child: n.children[string(key)]}
 	step.written = n.setWritten(key, next)
 	if step.hid = old.exists() && !step.written.exists(); step.hid {
@@ -193,7 +190,11 @@ func (n *node) replace(key []byte, old, next entry) {
 func keyLess(a, b entry) bool { return bytes.Compare(a.key, b.key) < 0 }
 
 func (n *node) setWritten(key []byte, e entry) (previous entry) {
-	if e.exists() {
+	if n.written == nil {
+		n.written = btree.NewWithFreeListG(treeDegree, keyLess, btree.NewFreeListG[entry](0))
+		n.hidden = map[string]entry{}
+	}
+	if n.revision++; e.exists() {
 		previous, _ = n.written.ReplaceOrInsert(e)
 	} else {
 		previous, _ = n.written.Delete(entry{key: key})

@@ -21,6 +21,16 @@ func (s span) overlaps(other span) bool {
 	return !s.endsBefore(other.first) && !other.endsBefore(s.first)
 }
 
+// extend makes the span reach a key that a walk from within it has found.
+func (s *span) extend(d direction, key []byte) {
+	switch {
+	case d == forward && s.endsBefore(key):
+		s.last = key
+	case d == backward && bytes.Compare(key, s.first) < 0:
+		s.first = key
+	}
+}
+
 // appendSpan merges a span into the last one of a list if they overlap, as the steps of a cursor do.
 func appendSpan(spans []span, next span) []span {
 	if len(spans) == 0 || !spans[len(spans)-1].overlaps(next) {
@@ -93,14 +103,21 @@ func (r readSet) includes(bucket bucketPath, key []byte) bool {
 // correctness rests on that, so the hash is a cryptographic one. What goes into it is part of the format.
 type readSum [16]byte
 
+// hashBatch is how many bytes sum collects for one call of the hash, which is slow for short writes.
+const hashBatch = 4 << 10
+
 // sum hashes the version, and what the spans contain now.
 func (r readSet) sum(o *overlay) readSum {
-	hash, scratch := sha256.New(), binary.AppendUvarint(make([]byte, 0, 128), o.version())
-	_, _ = hash.Write(scratch) // a hash never fails
+	hash, pending := sha256.New(), binary.AppendUvarint(make([]byte, 0, 128), o.version())
 	add := func(kind byte, key []byte, number uint64, value []byte) {
-		scratch = binary.AppendUvarint(appendBytes(append(scratch[:0], kind), key), number)
-		_, _ = hash.Write(scratch)
+		pending = binary.AppendUvarint(appendBytes(append(pending, kind), key), number)
+		if len(pending)+len(value) < hashBatch {
+			pending = append(pending, value...)
+			return
+		}
+		_, _ = hash.Write(pending) // a hash never fails
 		_, _ = hash.Write(value)
+		pending = pending[:0]
 	}
 	addEntry := func(e entry) {
 		if e.isBucket() {
@@ -122,7 +139,8 @@ func (r readSet) sum(o *overlay) readSum {
 		add(recordEnd, nil, 0, nil)
 	}
 	o.inFile--
-	return readSum(hash.Sum(scratch[:0]))
+	_, _ = hash.Write(pending)
+	return readSum(hash.Sum(pending[:0]))
 }
 
 func (n *node) forEachIn(s span, each func(entry)) {

@@ -133,7 +133,9 @@ func (a *arena) clone(data []byte) []byte {
 	case data == nil:
 		return nil
 	case size == 0 || size > maxChunk/8:
-		return append(make([]byte, 0, size), data...)
+		own := make([]byte, len(data)) // directly before copy, so that the compiler omits the zeroing
+		copy(own, data)
+		return own
 	case size > len(a.free):
 		a.chunkSize = min(max(2*a.chunkSize, minChunk, size), maxChunk)
 		a.free = make([]byte, a.chunkSize)

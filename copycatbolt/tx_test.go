@@ -174,6 +174,72 @@ func TestPoppingLoopPassesEachDeletedKeyOnce(t *testing.T) {
 	}))
 }
 
+// Most steps of a scan make no search, and must still notice what has happened since the previous step.
+func TestScanNoticesTheCallsBetweenItsSteps(t *testing.T) {
+	s := emptyCopy(t)
+	check(t, s.applyAll(entryOf(t, 1, step{"put", 0, 30}), adapt(t, applyStep)))
+	check(t, s.read(func(stored *bolt.Tx) error {
+		tx := newTx(newOverlay(stored), recording)
+		b := tx.Bucket(itemsBucket)
+		up, down := b.Cursor(), b.Cursor()
+		up.First()
+		down.Last()
+		for range 3 {
+			up.Next()
+			down.Prev()
+			b.Get(numbered(15))
+		}
+		var spans []string
+		for _, s := range tx.reads().clone()[1].spans {
+			spans = append(spans, fmt.Sprintf("%q-%s", s.first, s.last))
+		}
+		if got := fmt.Sprint(spans); got != `["\x00"-00003 "00015"-00015 "00026"-]` {
+			t.Errorf("the update has read %s", got)
+		}
+		return nil
+	}))
+	check(t, s.read(func(stored *bolt.Tx) error {
+		tx := newTx(newOverlay(stored), applying)
+		b := tx.Bucket(itemsBucket)
+		c := b.Cursor()
+		wantNext := func(want string) {
+			t.Helper()
+			if key, _ := c.Next(); string(key) != want {
+				t.Errorf("Next returns %q, want %q", key, want)
+			}
+		}
+		c.First()
+		_, err := b.CreateBucket([]byte("00000a"))
+		check(t, err)
+		wantNext("00000a")
+		wantNext("00001")
+		var nested []string
+		check(t, b.ForEachBucket(func(name []byte) error { nested = append(nested, string(name)); return nil }))
+		if fmt.Sprint(nested) != "[00000a]" {
+			t.Errorf("ForEachBucket passes %q", nested)
+		}
+		check(t, tx.DeleteBucket(itemsBucket))
+		wantNext("")
+		return nil
+	}))
+}
+
+// The sum is part of a stored update, however its bytes are divided among the calls of the hash.
+func TestSumOfALongScanIsStable(t *testing.T) {
+	s := emptyCopy(t)
+	check(t, s.applyAll(entryOf(t, 1, step{"put", 0, 100}), adapt(t, applyStep)))
+	check(t, s.read(func(stored *bolt.Tx) error {
+		tx := newTx(newOverlay(stored), recording)
+		b := tx.Bucket(itemsBucket)
+		check(t, b.Put(numbered(50), make([]byte, 10_000)))
+		check(t, b.ForEach(func(_, _ []byte) error { return nil }))
+		if got := fmt.Sprintf("%x", tx.reads().sum(tx.overlay)); got != "31e41f6293de2bd7e8d985c7c707e005" {
+			t.Errorf("the sum is %s", got)
+		}
+		return nil
+	}))
+}
+
 func TestFillPercentReachesTheFile(t *testing.T) {
 	pagesWith := func(fill float64) (pages int) {
 		s := emptyCopy(t)

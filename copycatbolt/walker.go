@@ -45,6 +45,10 @@ type walker struct {
 	// ahead is where the cursor stands: at the first stored entry that the last search, in this direction, has not excluded.
 	ahead     entry
 	direction direction
+	// written is the first written entry that the last search has not excluded, as of the node's revision then.
+	written  entry
+	revision uint64
+	isStored bool // the last result was ahead
 }
 
 // seek returns the first entry from a start, or none.
@@ -65,12 +69,40 @@ func (w *walker) search(from start, mustJump bool) entry {
 		}
 		w.skipHidden()
 	}
-	found := w.node.firstWritten(from)
-	if !found.exists() || w.ahead.exists() && w.direction.compare(w.ahead.key, found.key) < 0 {
-		found = w.ahead
-	}
+	w.written, w.revision = w.node.firstWritten(from), w.node.revision
+	found := w.nearest()
 	w.node.overlay.inFile--
+	return *found
+}
+
+// canAdvance reports whether the last result was a stored entry in this direction, and the bucket has had no write since.
+func (w *walker) canAdvance(d direction) bool {
+	return w.isStored && w.direction == d && w.revision == w.node.revision
+}
+
+// advance is step from the last result, without a search. It requires canAdvance. The result is valid until the next call.
+func (w *walker) advance() *entry {
+	n := w.node
+	n.overlay.inFile++
+	w.move()
+	found := &w.ahead
+	if isAsStored := n.written == nil && n.path != topLevel; isAsStored {
+		w.isStored = found.key != nil
+	} else {
+		w.skipHidden()
+		found = w.nearest()
+	}
+	n.overlay.inFile--
 	return found
+}
+
+// nearest chooses between the stored and the written entry.
+func (w *walker) nearest() *entry {
+	w.isStored = w.ahead.exists() && (!w.written.exists() || w.direction.compare(w.ahead.key, w.written.key) < 0)
+	if w.isStored {
+		return &w.ahead
+	}
+	return &w.written
 }
 
 // jump puts the cursor at the first stored entry from a start, or one before that.
@@ -145,7 +177,11 @@ func (n *node) entriesFrom(key []byte) iter.Seq[entry] {
 	return func(yield func(entry) bool) {
 		w := walker{node: n}
 		for e := w.seek(start{key: key, inclusive: true}); e.exists() && yield(e); {
-			e = w.step(start{key: e.key})
+			if w.canAdvance(forward) {
+				e = *w.advance()
+			} else {
+				e = w.step(start{key: e.key})
+			}
 		}
 	}
 }

@@ -162,12 +162,14 @@ func (n *node) moveBucket(name []byte, target *node) error {
 	return nil
 }
 
-// copyFrom fills a new bucket.
+// copyFrom fills a new bucket. It needs no undo steps, because a rollback drops the whole bucket.
 func (n *node) copyFrom(source *node) {
 	n.sequence = source.sequence
 	for e := range source.entriesFrom(nil) {
-		if n.replace(e.key, entry{}, e); e.isBucket() {
-			n.child(e.key).copyFrom(source.child(e.key))
+		if n.setWritten(e.key, e); e.isBucket() {
+			child := n.newChild(e.key)
+			n.setChild(e.key, child)
+			child.copyFrom(source.child(e.key))
 		}
 	}
 }
