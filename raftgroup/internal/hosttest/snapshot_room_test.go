@@ -1,6 +1,7 @@
 package hosttest_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -21,6 +22,7 @@ import (
 	"github.com/copycat-replication/copycat/internal/vfs"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
+	"github.com/copycat-replication/copycat/wal"
 )
 
 // holdingTwo is a structure whose leader, the first node, holds two snapshots of so many bytes. The next one
@@ -200,6 +202,7 @@ func TestUnreadableSnapshotWithoutRoom(t *testing.T) {
 // log names it. What it replays asks for that snapshot, and there is room for no other one: the file that is
 // there must not make room for itself.
 func TestSnapshotSurvivesARestartWithoutRoom(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const state = 4 << 20
@@ -210,6 +213,7 @@ func TestSnapshotSurvivesARestartWithoutRoom(t *testing.T) {
 		b := newBulky(t, n, s, state)
 		b.write(state/4, 5*time.Second)
 		limit(n, state)
+		recordBefore := storedRecord(t, n.FS)
 		var mu sync.Mutex
 		var deaths []*memfs.FS
 		complete := false
@@ -235,17 +239,31 @@ func TestSnapshotSurvivesARestartWithoutRoom(t *testing.T) {
 		}
 		found := false // by one whose log has the announcement, and not yet the name
 		for _, fs := range deaths {
+			isNamed := !bytes.Equal(storedRecord(t, fs), recordBefore)
 			n.Stop()
 			n.FS = fs
 			n.Start()
-			named := n.Host.Groups()[0].Snapshot.Index
 			time.Sleep(time.Minute)
-			found = found || named == before && n.Host.Groups()[0].Snapshot.Index == made
+			found = found || !isNamed && n.Host.Groups()[0].Snapshot.Index == made
 		}
 		if !found {
 			t.Errorf("snapshot %d has made room for itself", made)
 		}
 	})
+}
+
+// storedRecord returns the record of the only replica on a disk, which names its snapshot.
+// A started host cannot tell: its replay may have changed the record before it is asked.
+func storedRecord(t *testing.T, fs *memfs.FS) []byte {
+	log, err := wal.Open(wal.Options{FS: fs.CrashClone(memfs.KeepAll), Dir: "wal", Cold: wal.NewMemCold()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	record := log.Groups()[0].Meta
+	if err := log.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return record
 }
 
 // TestSnapshotThatNothingNamesMakesRoom: the only node holds one snapshot. It dies when the next one is complete,
