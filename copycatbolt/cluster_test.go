@@ -158,6 +158,7 @@ func TestBriefWriteFailureIsRetried(t *testing.T) {
 }
 
 func TestLastingWriteFailureIsReportedAndOutlived(t *testing.T) {
+	long.Medium(t)
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		var full atomic.Bool
 		healthy, db := mustOpen(t, c.Node(0), tempPath(t)), openWith(t, c.Node(1), tempPath(t), limitedDisk(&full))
@@ -246,6 +247,7 @@ func TestOldVersionStopsBeforeAChangeThatItDoesNotKnow(t *testing.T) {
 }
 
 func TestOldVersionStaysStoppedAfterASnapshot(t *testing.T) {
+	long.Medium(t)
 	type oldOp struct{ Key, Value string }
 	applyOld := func(tx *Tx, o oldOp, c copycat.Commit) (opResult, error) {
 		return applyOp(tx, op{Key: o.Key, Value: o.Value}, c)
@@ -346,6 +348,7 @@ func TestDivergedCopyIsFoundAndRepaired(t *testing.T) {
 
 // The next version expects a bucket that its migration has not yet created.
 func TestPanicInOneVersionIsFoundAsDivergence(t *testing.T) {
+	long.Medium(t)
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		old, path := openWith(t, c.Node(0), tempPath(t), putKey), tempPath(t)
 		openWith(t, c.Node(1), tempPath(t), putKey)
@@ -364,6 +367,7 @@ func TestPanicInOneVersionIsFoundAsDivergence(t *testing.T) {
 }
 
 func TestUndoAndReCreation(t *testing.T) {
+	long.Medium(t)
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		ctx := t.Context()
 		dbs, paths := openOnAll(t, c, 3)

@@ -145,6 +145,7 @@ func TestStructureOfAnotherKindIsRefused(t *testing.T) {
 }
 
 func TestImportWithTheOptionEverywhere(t *testing.T) {
+	long.Medium(t)
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		data := []op{{Key: "a", Value: "1"}, {Key: "b", Value: "2"}}
 		paths := []string{plainFile(t, data...), plainFile(t, data...), tempPath(t)}
@@ -259,6 +260,7 @@ func TestCloseWaitsForReadersAndEndsAllCalls(t *testing.T) {
 
 // Simulate fails the test if a node reports a failed state machine.
 func TestCloseWithAnEndedContextIsNoFailure(t *testing.T) {
+	long.Medium(t)
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		path := tempPath(t)
 		db := mustOpen(t, c.Node(0), path)
@@ -331,6 +333,7 @@ func TestDamagedFileWithoutAFreelistIsRefused(t *testing.T) {
 
 // Libraries over bbolt keep the *bolt.DB as their handle.
 func TestWriteThroughTheHandleOfAViewIsNoticed(t *testing.T) {
+	long.Medium(t)
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		dbs, paths := openOnAll(t, c, 2)
 		var handle *bolt.DB

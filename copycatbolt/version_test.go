@@ -9,6 +9,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 )
 
 func versionOf(t *testing.T, db *Database) (version uint64) {
@@ -54,6 +55,7 @@ func TestMigrationTakesEffectOnceAndItsVersionLasts(t *testing.T) {
 }
 
 func TestOlderProgramCannotWriteAfterAMigration(t *testing.T) {
+	long.Medium(t)
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		path := tempPath(t)
 		newer, older := mustOpen(t, c.Node(0), tempPath(t), WithVersion(1)), mustOpen(t, c.Node(2), path)

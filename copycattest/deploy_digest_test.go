@@ -191,6 +191,7 @@ func TestSafeDeploysRaiseNoDivergence(t *testing.T) {
 }
 
 func TestDerivedFieldIsReportedAsDivergence(t *testing.T) {
+	long.Medium(t)
 	pay := paymentV1{"alice", 10}
 	for _, subscribers := range []int{2, 3} {
 		diverged, _ := rollOut(t, subscribers, []version{versionOf(v1, pay), versionOf(counting(true), countedPayment{paymentV1: pay})})

@@ -287,6 +287,7 @@ func (c gobCodec[T]) Decode(data []byte) (value T, err error) {
 }
 
 func TestDeployChangesTheCodec(t *testing.T) {
+	long.Medium(t)
 	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
 		got(deploy(t, c, v1).Propose(t.Context(), paymentV1{"alice", 10}))(t)
 		m := v1
@@ -351,6 +352,7 @@ func TestDeployAddsAFieldToAMapsValues(t *testing.T) {
 }
 
 func TestDeployAddsAKindOfJob(t *testing.T) {
+	long.Medium(t)
 	deploys(t, func(t *testing.T, c *copycattest.Simulation) {
 		ctx := t.Context()
 		older := got(queue.Open[int](ctx, c.Node(0), "q", queue.WithRetry(queue.Retry{MaxAttempts: 1})))(t)

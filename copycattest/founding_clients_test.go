@@ -88,6 +88,7 @@ func TestClientOfAWipedClusterOnlyDelaysTheFounding(t *testing.T) {
 }
 
 func TestWipedFounderJoinsThroughAClient(t *testing.T) {
+	long.Medium(t)
 	besideAClient(t, false, func(t *testing.T, c *virtual.Cluster) {
 		expectAll(t, startApart(c, 0, time.Minute, 1, 2, 3, client), nil)
 		c.Wipe(1)

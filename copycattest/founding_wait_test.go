@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 )
 
 func TestLongWaitForAFounderIsAWarning(t *testing.T) {
+	long.Medium(t)
 	var log bytes.Buffer
 	founders(t, 3, func(i int, cfg *copycat.Config) {
 		if cfg.BootstrapExpect = 3; i == 1 {

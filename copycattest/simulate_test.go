@@ -64,6 +64,7 @@ func TestSimulatedNodesComeBack(t *testing.T) {
 }
 
 func TestWipedNodeJoinsAgain(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	copycattest.Simulate(t, 3, func(t *testing.T, c *copycattest.Simulation) {
 		add(t, c.Node(0), 1)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/queue"
@@ -13,6 +14,7 @@ import (
 )
 
 func TestOpeningADeletedNameSaysWhatToDo(t *testing.T) {
+	long.Medium(t)
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		ctx, id := t.Context(), copycat.NamedID("jobs")
 		expect := func(err error, remedy string) {

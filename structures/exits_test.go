@@ -93,6 +93,7 @@ func TestExitCommitsPromisedReleases(t *testing.T) {
 }
 
 func TestExitWithoutQuorumIsBounded(t *testing.T) {
+	long.Medium(t)
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		ctx, ttl := t.Context(), queue.WithTTL(time.Minute)
 		producer, closed, left := openQueue(t, c.Node(0)), openQueue(t, c.Node(1), ttl), openQueue(t, c.Node(1), ttl)
@@ -218,6 +219,7 @@ func TestReleaseUsesNoAttempt(t *testing.T) {
 }
 
 func TestDeliveryTimeoutStartsAfterTheReadDelay(t *testing.T) {
+	long.Medium(t)
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		const timeout, delay, almost = time.Second, 3 * time.Second, 900 * time.Millisecond
 		ctx := t.Context()

@@ -146,6 +146,7 @@ func TestKeptLeaseEndsWithItsOwner(t *testing.T) {
 }
 
 func TestKeptLeasesShareCommits(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	virtual.Run(t, virtual.Options{Nodes: 1}, func(t *testing.T, c *virtual.Cluster) {
 		const ttl = 10 * time.Second

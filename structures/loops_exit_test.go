@@ -231,6 +231,7 @@ func TestLoopsRunAgainAfterAFailedLeave(t *testing.T) {
 }
 
 func TestShutdownDoesNotWaitForLoopsWithoutQuorum(t *testing.T) {
+	long.Medium(t)
 	for name, outage := range map[string]struct {
 		begin func(*virtual.Cluster)
 		limit time.Duration
@@ -260,6 +261,7 @@ func TestShutdownDoesNotWaitForLoopsWithoutQuorum(t *testing.T) {
 }
 
 func TestShutdownSettlesJobsAcrossAnElection(t *testing.T) {
+	long.Medium(t)
 	trio(t, func(t *testing.T, c *virtual.Cluster) {
 		ctx := t.Context()
 		var queues []*queue.Queue[string]

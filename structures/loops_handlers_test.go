@@ -71,6 +71,7 @@ func eachConsumer(t *testing.T, test func(*testing.T, *virtual.Cluster, consumer
 }
 
 func TestShutdownGivesAHandlerASecond(t *testing.T) {
+	long.Medium(t)
 	for name, handler := range map[string]struct {
 		needs      time.Duration
 		result     error

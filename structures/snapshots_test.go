@@ -84,6 +84,7 @@ func TestSmallPutsDoNotResendALargeMap(t *testing.T) {
 
 // A program that runs for less time than a snapshot takes must not replay a longer log at each start.
 func TestShortProgramReplaysABoundedLog(t *testing.T) {
+	long.Medium(t)
 	const due, each = 40, 30
 	for name, c := range map[string]struct {
 		nodes   int

@@ -8,6 +8,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
@@ -15,6 +16,7 @@ import (
 type textSender func(change []byte)
 
 func TestChangesOutliveAnExpiredSession(t *testing.T) {
+	long.Medium(t)
 	type opener func(context.Context, *testing.T, copycat.CopyCat) textSender
 	machine := func(opts ...copycat.SubscribeOption) opener {
 		return func(ctx context.Context, t *testing.T, cc copycat.CopyCat) textSender {

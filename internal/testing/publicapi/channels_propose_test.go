@@ -12,6 +12,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
@@ -239,6 +240,7 @@ func TestSendRightAfterTheEndIsReported(t *testing.T) {
 }
 
 func TestStoppingNodeCommitsWhatWasSent(t *testing.T) {
+	long.Medium(t)
 	for name, stop := range map[string]func(context.Context, copycat.CopyCat) error{
 		"Shutdown": func(_ context.Context, cc copycat.CopyCat) error { cc.Shutdown(); return nil },
 		"Leave":    func(ctx context.Context, cc copycat.CopyCat) error { return cc.Leave(ctx) },
@@ -262,6 +264,7 @@ func TestStoppingNodeCommitsWhatWasSent(t *testing.T) {
 }
 
 func TestShutdownWaitsForPendingChangesWithinBounds(t *testing.T) {
+	long.Medium(t)
 	for name, c := range map[string]struct {
 		obstruct    func(*copycattest.Simulation)
 		least, most time.Duration

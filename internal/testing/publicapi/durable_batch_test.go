@@ -10,6 +10,7 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
@@ -130,6 +131,7 @@ func TestBatchesKeepTheOrderOfCalls(t *testing.T) {
 }
 
 func TestBatchesUnderFaults(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		tapes := []*tape{{delay: 50 * time.Millisecond}, {delay: 200 * time.Millisecond}, {}}
 		fileLocks := []chan bool{make(chan bool, 1), make(chan bool, 1), make(chan bool, 1)}

@@ -92,6 +92,7 @@ func TestDurableNeedsHasOwnData(t *testing.T) {
 }
 
 func TestOversizedStateIsRefused(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		existing := tapeOf(oversized)
 		expectRefusal(ctx, t, c.Node(0), existing) // it cannot become the base
@@ -146,6 +147,7 @@ func TestStateFromTheLogIsNoExistingData(t *testing.T) {
 }
 
 func TestImportAfterAFailedSubscription(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		existing, other := tapeOf(oversized), &tape{}
 		rig.Is(t, rig.Err(openTape(ctx, c.Node(0), existing)), copycat.ErrExistingData)
@@ -160,6 +162,7 @@ func TestImportAfterAFailedSubscription(t *testing.T) {
 
 // An import that races with the first subscriber either fails, or precedes its base. No confirmed write is lost.
 func TestImportSparesAStructureThatStartsMeanwhile(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		for a := range 3 {
 			c.SetLatency(a, (a+1)%3, 5*time.Millisecond)

@@ -14,10 +14,12 @@ import (
 
 	"github.com/copycat-replication/copycat"
 	"github.com/copycat-replication/copycat/copycattest"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	rig "github.com/copycat-replication/copycat/internal/testing/modelrig"
 )
 
 func TestKeeperResumesADurable(t *testing.T) {
+	long.Medium(t)
 	for name, wrap := range map[string]func(*tape) copycat.StateMachine{
 		"panic": func(d *tape) copycat.StateMachine { return d },
 		"error": func(d *tape) copycat.StateMachine { return batchedTape{d} },
@@ -46,6 +48,7 @@ func TestKeeperResumesADurable(t *testing.T) {
 }
 
 func TestLastingDatabaseFailure(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		secret := copycat.WithKeyring(rig.Must(copycat.NewKeyring(1, bytes.Repeat([]byte{1}, 32)))(t))
 		home, d := rig.Must(openTape(ctx, c.Node(0), &tape{}, secret))(t), &tape{}
@@ -79,6 +82,7 @@ func TestLastingDatabaseFailure(t *testing.T) {
 }
 
 func TestDatabaseMayBeClosedAfterUnsubscribeTimesOut(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		d := &tape{}
 		sub := rig.Must(openTape(ctx, c.Node(0), d))(t)
@@ -98,6 +102,7 @@ func TestDatabaseMayBeClosedAfterUnsubscribeTimesOut(t *testing.T) {
 }
 
 func TestNoReadOfAHalfRestoredDatabase(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 3, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		home, d := rig.Must(openTape(ctx, c.Node(0), &tape{}))(t), &tape{}
 		expectWait := func(sub *copycat.Subscription, level copycat.ReadLevel) {
@@ -155,6 +160,7 @@ func TestOnlyAStalledRestoreIsSlow(t *testing.T) {
 }
 
 func TestFirstDownloadIsNotCritical(t *testing.T) {
+	long.Medium(t)
 	simulate(t, 4, func(ctx context.Context, t *testing.T, c *copycattest.Simulation) {
 		const size = 12 << 20
 		rig.Is(t, copycat.CreateFromSnapshot(ctx, c.Node(0), tapeID, io.LimitReader(rand.NewChaCha8([32]byte{}), size), size), nil)

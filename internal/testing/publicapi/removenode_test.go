@@ -65,6 +65,7 @@ func (s removalScene) expectVoters(count int, without string) {
 }
 
 func TestRemoveNodeWithoutASpare(t *testing.T) {
+	long.Medium(t)
 	inRemovalScene(t, []string{"ann", "bob", "cid"}, func(s removalScene) {
 		cc, lost := s.Node(0), s.id(2)
 		for text, want := range map[string]error{

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/virtual"
 	"github.com/copycat-replication/copycat/structures/kv"
 )
@@ -184,6 +185,7 @@ func TestRollingDeployStopsAtItsFirstNode(t *testing.T) {
 }
 
 func TestRollingDeployCanBeAccepted(t *testing.T) {
+	long.Medium(t)
 	runBanks(t, 3, func(b banks) {
 		copies := []*bankCopy{b.open(0, lenientBank), b.open(1, lenientBank), b.open(2, lenientBank)}
 		b.pay(copies[0], 100, -150)
@@ -200,6 +202,7 @@ func TestRollingDeployCanBeAccepted(t *testing.T) {
 }
 
 func TestOneWrongCopyIsReportedAndStopsNoNewOne(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for _, right := range []int{1, 2} {
 		t.Run(fmt.Sprint(right, " right"), func(t *testing.T) {
@@ -260,6 +263,7 @@ func TestVersionWithoutADigestVoidsTheEarlierOnes(t *testing.T) {
 }
 
 func TestRoundsFollowChangesAndTheirCost(t *testing.T) {
+	long.Only(t)
 	t.Parallel()
 	const copies, minutes = 3, 20
 	for name, c := range map[string]struct {
@@ -299,6 +303,7 @@ func TestRoundsFollowChangesAndTheirCost(t *testing.T) {
 }
 
 func TestCopiesThatComeAndGoTakeLittleOfALargeCopysTime(t *testing.T) {
+	long.Medium(t)
 	runBanks(t, 1, func(b banks) {
 		const cost = time.Second
 		var calls atomic.Int64

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -102,6 +103,7 @@ func (f *podGroup) write(limit time.Duration) {
 }
 
 func TestOnlyAFleetOfClientsQuiescesEarly(t *testing.T) {
+	long.Medium(t)
 	for layout, early := range map[fleetLayout]bool{
 		{pods: 7, nonVoting: true}: true,
 		{pods: 6, nonVoting: true}: false,

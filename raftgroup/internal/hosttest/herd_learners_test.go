@@ -62,6 +62,7 @@ func (f *fleet) direct(l *ledger, many int, pause time.Duration) float64 {
 
 // TestRelayThatIsCutOff: the voter of a data center does not hear the leader. One of the learners there takes over.
 func TestRelayThatIsCutOff(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, 3, api.Options{})

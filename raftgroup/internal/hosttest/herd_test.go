@@ -130,6 +130,7 @@ func TestHerdComesBackRemoved(t *testing.T) {
 // TestBusyHolderHasNotLostItsSnapshot: the only node with a snapshot sends it to so many others that it refuses
 // one more, for minutes. That one does not give it up.
 func TestBusyHolderHasNotLostItsSnapshot(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		f := found(t, 1)

@@ -146,6 +146,7 @@ func TestUnhealthyOneWay(t *testing.T) {
 
 // TestHealthIsNotOld: what was healthy when the wait began is asked again at its end.
 func TestHealthIsNotOld(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 76)

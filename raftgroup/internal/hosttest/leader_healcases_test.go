@@ -377,6 +377,7 @@ func TestLearnerOfPassiveSubscriptionsIsDismissed(t *testing.T) {
 // options do not allow: the replica there never votes, and stays as long as
 // there is a subscription, under one ReplicaID. Then it goes.
 func TestSubscriberOutsideThePins(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 4, 54)

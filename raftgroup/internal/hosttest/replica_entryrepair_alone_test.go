@@ -11,6 +11,7 @@ import (
 
 	"github.com/copycat-replication/copycat/id"
 	"github.com/copycat-replication/copycat/internal/grouppb"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -72,6 +73,7 @@ func TestTwoRottenLogsMendEachOther(t *testing.T) {
 // TestRepairAsksForASnapshotThatWasGivenUp: for minutes a replica cannot fetch the announced snapshot. Later it
 // cannot read the log before that, and the others have compacted theirs.
 func TestRepairAsksForASnapshotThatWasGivenUp(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := newRotten(t, api.Options{SnapshotEntries: 100})

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -167,6 +168,7 @@ func (a *parking) expectErased(limit time.Duration) {
 }
 
 func TestJoinReusesAParkedReplica(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	for name, play := range map[string]func(*parking){
 		"the subscriber starts with the node": func(a *parking) {
@@ -219,6 +221,7 @@ func TestJoinReusesAParkedReplica(t *testing.T) {
 
 // Each cause must also hold for a parked replica that the node has found at its start.
 func TestParkedReplicaIsErased(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	const nextCheck, noAnswer = 11 * time.Second, 45 * time.Second
 	for name, c := range map[string]struct {

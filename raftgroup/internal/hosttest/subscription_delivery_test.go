@@ -9,6 +9,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/memfs"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
@@ -54,6 +55,7 @@ func TestConsumerThatWaitsForItsDiskIsNotSlow(t *testing.T) {
 
 // What a consumer has missed while it made a snapshot is read past the page cache, and at most as much again.
 func TestMakerCatchesUpPastThePageCache(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var read atomic.Int64

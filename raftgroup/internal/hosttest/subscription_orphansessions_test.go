@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/copycat-replication/copycat/id"
+	"github.com/copycat-replication/copycat/internal/testing/long"
 	"github.com/copycat-replication/copycat/internal/testing/rig"
 	"github.com/copycat-replication/copycat/raftgroup"
 	"github.com/copycat-replication/copycat/raftgroup/api"
@@ -135,6 +136,7 @@ func TestSubscribeAndEndAtOnce(t *testing.T) {
 // TestSessionWithoutAReplicaExpires: a subscription ends while its node has no replica, and the node never
 // gets another. The group ends that session, but keeps that of a subscription whose node gets a replica again.
 func TestSessionWithoutAReplicaExpires(t *testing.T) {
+	long.Medium(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := rig.New(t, 3, 1)
