@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -29,7 +30,18 @@ type upload struct {
 	name   string
 	parts  *io.PipeWriter
 	idle   *time.Timer
-	stored chan error // has the result once the replica reads no more
+	cancel context.CancelFunc
+	ended  chan struct{} // closes once the replica reads no more
+	err    error         // the replica's result, once ended has closed
+}
+
+func (up *upload) hasEnded() bool {
+	select {
+	case <-up.ended:
+		return true
+	default:
+		return false
+	}
 }
 
 func snapshotRoute(n *Node) nodestatus.Route {
@@ -67,38 +79,46 @@ func (u *uploads) storeHere(ctx context.Context, p nodestatus.SnapshotPart) (non
 		return none, errUploadEnded
 	}
 	up.idle.Reset(partTimeout)
-	if _, err := up.parts.Write(p.Data); err != nil || !p.Last {
-		return none, err
+	_, err := up.parts.Write(p.Data)
+	if err == nil && !p.Last {
+		return none, nil
 	}
 	_ = up.parts.Close() // it never fails
 	select {
-	case err := <-up.stored:
-		return none, err
+	case <-up.ended:
+		up.cancel()
+		return none, cmp.Or(up.err, err)
 	case <-ctx.Done():
 		return none, context.Cause(ctx)
 	}
 }
 
-// begin starts an upload unless the replica has one. Its goroutine ends with the last part, after partTimeout, or with the node.
+// begin starts an upload unless the replica has one. Its goroutine ends once a part has got the result, after partTimeout,
+// or with the node. An upload that fails between two parts thus keeps its error for the next part.
 func (u *uploads) begin(first nodestatus.SnapshotPart) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.running[first.Group] != nil {
-		return
+	if former := u.running[first.Group]; former != nil {
+		if !former.hasEnded() {
+			return
+		}
+		former.cancel()
 	}
 	r, w := io.Pipe()
 	ctx, cancel := context.WithCancel(u.node.Context())
 	context.AfterFunc(ctx, func() { w.CloseWithError(errUploadEnded) })
-	up := &upload{name: first.Upload, parts: w, idle: time.AfterFunc(partTimeout, cancel), stored: make(chan error, 1)}
+	up := &upload{name: first.Upload, parts: w, idle: time.AfterFunc(partTimeout, cancel), cancel: cancel, ended: make(chan struct{})}
 	u.running[first.Group] = up
 	go func() {
-		defer cancel()
-		err := u.node.Host.StoreSnapshot(ctx, first.Group, first.Index, r)
-		r.CloseWithError(err)
+		up.err = u.node.Host.StoreSnapshot(ctx, first.Group, first.Index, r)
+		r.CloseWithError(errUploadEnded)
+		close(up.ended)
+		<-ctx.Done()
 		up.idle.Stop()
-		up.stored <- err
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		delete(u.running, first.Group)
+		if u.running[first.Group] == up {
+			delete(u.running, first.Group)
+		}
 	}()
 }

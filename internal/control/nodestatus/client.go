@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -52,7 +53,7 @@ func open(ctx context.Context, method, dir, what string, body io.Reader) (io.Rea
 		return nil, fmt.Errorf("the node on %s %w: %w", dir, ErrNoAnswer, err)
 	}
 	if resp.StatusCode == http.StatusOK {
-		return resp.Body, nil
+		return answerBody{resp, dir}, nil
 	}
 	if resp.StatusCode == http.StatusNotFound {
 		return nil, errors.Join(fmt.Errorf("node on %s: it runs a version without this command: %w", dir, errors.ErrUnsupported), resp.Body.Close())
@@ -67,6 +68,27 @@ func open(ctx context.Context, method, dir, what string, body io.Reader) (io.Rea
 	}
 	return nil, errors.Join(cause, err, resp.Body.Close())
 }
+
+// answerBody is the body of a successful response. It ends with the error in the response's trailer, if there is one.
+type answerBody struct {
+	response *http.Response
+	dir      string
+}
+
+// Read implements io.Reader.
+func (b answerBody) Read(p []byte) (int, error) {
+	n, err := b.response.Body.Read(p)
+	if err != io.EOF {
+		return n, err
+	}
+	if cause, malformed := strconv.Unquote(b.response.Trailer.Get(errorTrailer)); malformed == nil {
+		err = fmt.Errorf("node on %s: %s", b.dir, cause)
+	}
+	return n, err
+}
+
+// Close implements io.Closer.
+func (b answerBody) Close() error { return b.response.Body.Close() }
 
 // dial connects to the socket in a data directory, or to a remote node.
 func dial(ctx context.Context, dir string) (net.Conn, error) {

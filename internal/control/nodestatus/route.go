@@ -17,6 +17,11 @@ const (
 	maxOperationBytes = 48 << 20
 	// maxStreamRequest bounds the JSON at the start of a stream's body.
 	maxStreamRequest = 16 << 20
+
+	// errorTrailer has the quoted error that has ended a stream.
+	errorTrailer = "Copycat-Error"
+	// maxTrailerRunes keeps that error within the 4 KiB that net/http reads of a trailer. A quoted rune takes up to 10 bytes.
+	maxTrailerRunes = 400
 )
 
 // Route is the handler of an Operation or a Stream.
@@ -111,9 +116,10 @@ func (s Stream[Request]) Open(ctx context.Context, dir string, req Request, rest
 	return open(ctx, http.MethodPost, dir, string(s), body)
 }
 
-// Route makes f the handler. Once f has written anything, it must report errors in its own output.
+// Route makes f the handler. If f fails after it has written, the caller reads that error in place of io.EOF.
 func (s Stream[Request]) Route(f func(ctx context.Context, req Request, rest io.Reader, answer io.Writer) error) Route {
 	return Route{"POST " + string(s), func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Trailer", errorTrailer)
 		var req Request
 		in, out := json.NewDecoder(io.LimitReader(r.Body, maxStreamRequest)), &watchedWriter{ResponseWriter: w}
 		err := http.NewResponseController(w).SetWriteDeadline(time.Time{})
@@ -123,7 +129,11 @@ func (s Stream[Request]) Route(f func(ctx context.Context, req Request, rest io.
 		if err == nil {
 			err = f(r.Context(), req, io.MultiReader(in.Buffered(), r.Body), out)
 		}
-		if err != nil && !out.used {
+		switch {
+		case err == nil:
+		case out.used:
+			w.Header().Set(errorTrailer, fmt.Sprintf("%.*q", maxTrailerRunes, err))
+		default:
 			fail(w, err)
 		}
 	}}
