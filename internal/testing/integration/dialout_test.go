@@ -78,6 +78,33 @@ func TestPodBehindAClosedAddressStartsQuickly(t *testing.T) {
 	})
 }
 
+// No peer can try the pod's address during an outage, so the result of the pod's last start applies.
+func TestPodThatRestartsDuringAnOutageKeepsItsMode(t *testing.T) {
+	withStorage(t, 0, func(t *testing.T, c *virtual.Cluster) {
+		pod := c.Add(func(_ int, cfg *copycat.Config) { cfg.NonVoting, cfg.Hostname = true, virtual.Host(2) })
+		restartDuringOutage := func(dialsOut bool) {
+			t.Helper()
+			for _, node := range []int{pod, 0, 1} {
+				c.Kill(node)
+			}
+			noErrors(t, c.Start(pod), c.Start(0), c.Start(1))
+			putThrough(t, c.Node(pod), 20*time.Second)
+			if s := c.Node(pod).Status(); s.DialsOut != dialsOut {
+				t.Errorf("it dials out: %v, and reports %v", s.DialsOut, s.Conditions)
+			}
+		}
+		c.MoveBehindNAT(pod)
+		noErrors(t, c.Start(pod))
+		restartDuringOutage(true)
+		restartDuringOutage(true)
+
+		c.Stop(pod)
+		c.Net.SetRouter(virtual.Host(pod), "")
+		noErrors(t, c.Start(pod))
+		restartDuringOutage(false)
+	})
+}
+
 func TestPodThatPeersReachKeepsItsPorts(t *testing.T) {
 	withStorage(t, 0, func(t *testing.T, c *virtual.Cluster) {
 		pod, began := c.Add(func(_ int, cfg *copycat.Config) { cfg.NonVoting = true }), time.Now()
