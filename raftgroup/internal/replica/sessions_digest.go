@@ -28,19 +28,37 @@ const lastRoundStall = 2 * time.Second
 type digestLog struct {
 	divergence.Ledger
 	lastRound uint64 // index of the entry that has announced it
+	voidedAt  uint64 // index of the entry that has last voided the newest digest
 }
 
 // follow reports whether an applied entry has changed the newest digest. A recovery or a promotion voids it.
 func (l *digestLog) follow(o *grouplog.Outcome, st *grouplog.State) (changed bool) {
 	switch {
 	case o.Kind == grouplog.KindRebuilt:
-		return l.Void(o.Index)
+		return l.void(o.Index, o.Index)
 	case o.Vote == nil:
 		return false
 	case o.Vote.IsVoid():
-		return l.Void(o.Vote.Index)
+		return l.void(o.Vote.Index, o.Index)
 	}
 	return o.OK && l.Count(*o.Vote, st.Digests)
+}
+
+// void follows the entry at an index, which voids the rounds up to through.
+func (l *digestLog) void(through, at uint64) (changed bool) {
+	if changed = l.Void(through); changed {
+		l.voidedAt = at
+	}
+	return changed
+}
+
+// coveredFor returns how many commits need no round from a copy whose first session opened at an index. A void digest
+// is renewed only by a copy that started afterwards, because an earlier copy may compute the digest that is being replaced.
+func (l *digestLog) coveredFor(firstSession uint64) (commits uint64) {
+	if renews := l.Newest() == nil && firstSession > l.voidedAt; !renews {
+		_, commits = l.Covers()
+	}
+	return commits
 }
 
 // sessionDigests is a session's part in the rounds.
@@ -131,8 +149,8 @@ func (s *Session) awaitsTick() bool {
 func (s *Session) planRound(g *Replica) {
 	status := s.port.DigestStatus()
 	covered := max(status.Commits, g.state.Announced.Ref.Commits)
-	if _, commits := g.store.digests.Covers(); status.SkippedAt == 0 {
-		covered = max(covered, commits)
+	if status.SkippedAt == 0 {
+		covered = max(covered, g.store.digests.coveredFor(s.digests.firstSession))
 	}
 	c := digestvote.Copy{Session: s.prop.Session, Uncovered: g.state.Commits > covered && s.mayAnnounce(g), NotBefore: status.PaidAt}
 	s.digests.schedule.Plan(c, g.store.digests.lastRound, g.state, g.now)
