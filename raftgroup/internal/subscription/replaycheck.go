@@ -24,6 +24,7 @@ type replayCheck struct {
 
 	loadedCommits uint64           // in the snapshot that the state was restored from
 	own           *divergence.Vote // its digest at a replayed round, until that is compared
+	passed        *divergence.Vote // its digest at the expected round, if it has gone on to a later round before the verdict
 }
 
 // noteReplayedRound computes the digest of a replayed round, unless another round is known to be the one that counts.
@@ -36,9 +37,15 @@ func (m *machine) noteReplayedRound(at *grouplog.State, session uint64) {
 	if !mayCount || at.Commits == m.replay.loadedCommits {
 		return
 	}
-	if sum, ok := m.sumAt(at); ok {
-		m.replay.own = &divergence.Vote{Index: at.Index, Sum: sum}
+	sum, ok := m.sumAt(at)
+	if !ok {
+		return
 	}
+	r := &m.replay
+	if r.own != nil && r.own.Index == expected {
+		r.passed = r.own
+	}
+	r.own = &divergence.Vote{Index: at.Index, Sum: sum}
 }
 
 // checkReplay precedes each move of the cursor, and reports whether the cursor must wait for the verdict.
@@ -47,7 +54,11 @@ func (m *machine) checkReplay() (wait bool) {
 	if r.own == nil {
 		return false
 	}
-	final, expected := r.final.Load(), r.expected.Load() // in this order, because the step stores final last
+	final, expected := r.final.Load(), r.expected.Load()                                        // in this order, because the step stores final last
+	passedRoundCounts := expected != nil && r.passed != nil && r.passed.Index == expected.Index // no later one has a digest
+	if final && passedRoundCounts {
+		r.own, r.passed = r.passed, nil
+	}
 	mayContinue := m.cfg.AcceptReplay || m.durable != nil || m.digests.readyMade
 	switch {
 	case expected == nil || expected.Index < r.own.Index: // its votes may still come
@@ -107,7 +118,7 @@ func (p Port) IsCheckingReplay() bool {
 
 // noteLoaded follows the load of a snapshot, which replaces whatever was replayed.
 func (r *replayCheck) noteLoaded(at *grouplog.State) {
-	r.loadedCommits, r.own = at.Commits, nil
+	r.loadedCommits, r.own, r.passed = at.Commits, nil, nil
 }
 
 // Expect passes on the newest digest from before the subscription's first session, or nil.
