@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -56,7 +57,7 @@ func printConditions(out *display.Printer, conditions []clusterstatus.Condition,
 	})
 	for _, group := range groups {
 		first := slices.MinFunc(group, func(a, b clusterstatus.Condition) int { return a.Since.Compare(b.Since) })
-		out.Heading(fmt.Sprintf("%s %s%s%s, since %s", strings.ToUpper(string(first.Severity)), first.Kind, ofSubjects(group), onNodes(group, labels), display.Timestamp(first.Since)))
+		out.Heading(fmt.Sprintf("%s %s%s%s%s", strings.ToUpper(string(first.Severity)), first.Kind, ofSubjects(group), onNodes(group, labels), sinceClause(first.Since)))
 		printCauses(out, group, labels)
 		remedy := first.Remedy
 		if slices.ContainsFunc(group, func(c clusterstatus.Condition) bool { return c.Remedy != remedy }) {
@@ -93,7 +94,7 @@ func printCauses(out *display.Printer, similar []clusterstatus.Condition, labels
 func printEveryCondition(out *display.Printer, conditions []clusterstatus.Condition, labels nodeLabels) {
 	for i, c := range conditions {
 		one := conditions[i : i+1]
-		out.Heading(fmt.Sprintf("%s %s%s%s, since %s", strings.ToUpper(string(c.Severity)), c.Kind, ofSubjects(one), onNodes(one, labels), display.Timestamp(c.Since)))
+		out.Heading(fmt.Sprintf("%s %s%s%s%s", strings.ToUpper(string(c.Severity)), c.Kind, ofSubjects(one), onNodes(one, labels), sinceClause(c.Since)))
 		out.Row("  cause:  " + c.Cause)
 		out.Row("  remedy: " + c.Remedy)
 		if c.More > 0 {
@@ -132,4 +133,12 @@ func Missing(h nodestatus.Health, nodes []clusterstatus.Node) string {
 		text += "\n  " + display.Printable(someOf(subjects)+": "+labelNodes(nodes).shorten(same[0].Lacks))
 	}
 	return text
+}
+
+// sinceClause is empty if the start of a condition is unknown.
+func sinceClause(start time.Time) string {
+	if start.IsZero() {
+		return ""
+	}
+	return ", since " + display.Timestamp(start)
 }

@@ -55,3 +55,12 @@ func TestVerdictWithoutASurvey(t *testing.T) {
 		t.Errorf("with a critical condition, the health is %s", view.Health)
 	}
 }
+
+// A wait for health adds conditions that a peer has reported, and does not know when they began.
+func TestConditionWithoutAStartShowsNoTime(t *testing.T) {
+	t.Parallel()
+	got := DescribeConditions([]condition.Condition{{Kind: condition.SiteDependency, Severity: condition.Critical, Cause: "oslo"}}, nil)
+	if !strings.HasPrefix(got, "CRITICAL site_dependency\n") {
+		t.Error(got)
+	}
+}
