@@ -54,8 +54,10 @@ func (m *machine) checkReplay() (wait bool) {
 	if r.own == nil {
 		return false
 	}
-	final, expected := r.final.Load(), r.expected.Load()                                        // in this order, because the step stores final last
-	passedRoundCounts := expected != nil && r.passed != nil && r.passed.Index == expected.Index // no later one has a digest
+	final, expected := r.final.Load(), r.expected.Load() // in this order, because the step stores final last
+
+	// The round that was passed counts if no later one has a digest.
+	passedRoundCounts := expected != nil && r.passed != nil && r.passed.Index == expected.Index
 	if final && passedRoundCounts {
 		r.own, r.passed = r.passed, nil
 	}
