@@ -50,7 +50,7 @@ func TestReleaseBesideAScaleIn(t *testing.T) {
 	long.Only(t)
 	old := releaseBinary(t, lastRelease)
 	t.Parallel()
-	for name, oldLeads := range map[string]bool{"its leader moves nothing": true, "it takes a vote": false} {
+	for name, oldLeads := range map[string]bool{"its leader moves the votes": true, "it takes a vote": false} {
 		t.Run(name, func(t *testing.T) {
 			r, s, subs := begin(t, Options{DataCenters: []string{"dc1", "dc2", "dc3", "dc4"}, SharedKey: true, Direct: true})
 			voters := votersOf(r, s)
@@ -68,20 +68,17 @@ func TestReleaseBesideAScaleIn(t *testing.T) {
 				r.Wait(2*time.Minute, "the older node leads", func() (bool, string) { return r.Leader(s) == kept, "another one does" })
 			}
 			healed, began := r.Fault("nodes %v stop", numbers(stopping)), time.Now()
-			// The first leader stops last. If it acted on its signal before the other node, it would leave the
-			// quorum intact and move nothing, and the older node could win the election.
+			// The first leader stops last, so that the subtest decides which release moves the vote.
 			r.Terminate(stopping[1])
 			r.Terminate(stopping[0])
 			namesIt := func(line string) bool {
 				return strings.Contains(line, "keep this node's disk") && strings.Contains(line, s.ID)
 			}
 			warned := slices.ContainsFunc(strings.Split(stopping[0].Log()+stopping[1].Log(), "\n"), namesIt)
-			if took := time.Since(began); warned != oldLeads || took >= 10*time.Second {
+			if took := time.Since(began); warned || took >= 10*time.Second {
 				t.Errorf("the stop took %v, and the log names the structure: %v", took, warned)
 			}
-			if !oldLeads {
-				r.More(50, of(subs, staying...)...)
-			}
+			r.More(50, of(subs, staying...)...)
 			for _, n := range stopping {
 				n.Start()
 				n.Subscribe(s)
