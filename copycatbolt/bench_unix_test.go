@@ -132,7 +132,7 @@ func BenchmarkScans(b *testing.B) {
 func benchmarkScans(b *testing.B, keys, valueSize int) {
 	db, err := bolt.Open(tempPath(b), 0o600, &bolt.Options{NoSync: true})
 	check(b, err)
-	defer db.Close()
+	defer func() { check(b, db.Close()) }()
 	other := []byte("other")
 	check(b, db.Update(func(tx *bolt.Tx) error {
 		items, err := tx.CreateBucket(itemsBucket)

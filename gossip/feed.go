@@ -107,10 +107,10 @@ func (t *tracker) publish(now time.Time) {
 	news = append(news, t.directoryChanges(vector)...)
 	for _, s := range t.sources {
 		var messages [][]byte
-		switch {
-		case s.stage == greeted:
+		switch s.stage {
+		case greeted:
 			messages = news
-		case s.stage == awaitingGreeting:
+		case awaitingGreeting:
 			if greeting == nil {
 				greeting = [][]byte{t.encodeWhole(&t.feeds.control), t.encodeVector(vector)}
 			}

@@ -47,7 +47,7 @@ func (c *conn) takesParts() bool {
 
 func (c *conn) writeRange(b []byte, gaps *largebuf.Gaps, from, to int) (int, error) {
 	if gaps.IsEmpty() {
-		return c.Conn.Write(b[from:to])
+		return c.Write(b[from:to])
 	}
 	parts := net.Buffers(gaps.Parts(b, from, to))
 	if secured, isTLS := c.Conn.(*tlsConn); isTLS {

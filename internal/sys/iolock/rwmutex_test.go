@@ -67,7 +67,7 @@ func TestWaitersTakeTurnsInOrder(t *testing.T) {
 				if lock(t.Context()) == nil {
 					defer unlock()
 					waited[i] = time.Since(began)
-					time.Sleep(1)
+					time.Sleep(time.Nanosecond)
 				}
 			})
 			synctest.Wait()
