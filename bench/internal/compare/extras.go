@@ -22,6 +22,14 @@ func extras(o *options) []scenario {
 		{name: "backpressure", cases: backpressure(o), seconds: 40, warmup: 6, about: "CopyCat under more load than it can carry, and beside a structure in trouble."},
 		{name: "centers", cases: centers(o), seconds: 6, warmup: 5, about: "Three data centers with one node each, at the round trips of -rtt. The leader is in the first. CPU time and RSS are of the proposer's process."},
 		{
+			name: "wan-tcp", cases: wanTCP(), seconds: 10, warmup: 6,
+			about: "Loads that depend on TCP's congestion window. Connections start with CUBIC, and only CopyCat switches to BBR. The proposer is at the leader, 100 ms from its nearest follower.",
+		},
+		{
+			name: "wan-loss", partOf: "wan-tcp", cases: wanLoss(), seconds: 30, warmup: 60,
+			about: "Steady writes over links that lose packets, with BBR available. The proposer is at the leader, 100 ms from its nearest follower. A window holds only a few losses, so the p99 varies.",
+		},
+		{
 			name: "wan-large", cases: wanLarge(), seconds: LargeTimeLimit,
 			about: "A large state is overwritten at a steady rate, in three emulated data centers with one node each. WAN bytes, with IP headers, are counted over one whole cycle of a distant site's snapshots, after the first copy. That site is then killed and restarted, near the end of its next cycle. -seconds is only a time limit.",
 		},
@@ -38,14 +46,6 @@ func extras(o *options) []scenario {
 			about: "Each change puts 128 B into bbolt on three nodes, one process each. A call returns when its transaction is synced at the leader. hashicorp/raft has a BatchingFSM with one transaction for each batch, and takes no snapshot. copycatbolt takes snapshots and compares digests, as by default.",
 		},
 		{
-			name: "rate", seconds: 6, warmup: 2,
-			about: "A fixed rate, spread evenly over the structures, on three nodes in one process. Latency counts from when a change was due.",
-			cases: []preset{{
-				name: "1000 structures, 10000 operations a second", flags: outstanding(16384, "-rate", "10000", "-structures", "1000"),
-				kind: report.KindRate, entrants: []entrant{ours, etcdUnwatched}, structures: 1000,
-			}},
-		},
-		{
 			name: "fleet", seconds: 15, warmup: 130,
 			about: "Three storage nodes and many NonVoting pods, one process each, over loopback with one port, names, TLS and the WAN profile. Every pod has the same map open. " +
 				"Idle figures are the mean of the pods and the maximum of the storage nodes, without TCP's headers. A pod has joined when it has read the map. Three quarters of the pods leave at once, and the slowest counts.",
@@ -54,10 +54,6 @@ func extras(o *options) []scenario {
 		{
 			name: "keys", cases: []preset{keysIn(64), keysIn(1000)}, seconds: 6, warmup: 3,
 			about: "1,000 keys with one outstanding change each, spread over few structures or with a structure each, on three nodes in one process.",
-		},
-		{
-			name: "sparse", cases: []preset{sparseWrites(etcdUnwatched)}, seconds: 3, warmup: 4,
-			about: "Many structures, each written every three seconds, on three nodes in one process. CPU time includes what the nodes use when idle.",
 		},
 	}
 	for i := range all {

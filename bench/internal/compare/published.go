@@ -59,17 +59,21 @@ func published() []scenario {
 			about: "A node in each of five emulated cloud regions. One client in Virginia, which is site 1, alternates puts and linearizable gets in ten maps. CopyCat has three voters for each map, and uses TLS and a cluster key. etcd has five voting members, its leader in Virginia, and no TLS.",
 		},
 		{
-			name: "wan-tcp", cases: wanTCP(), seconds: 10, warmup: 6,
-			about: "Loads that depend on TCP's congestion window. Connections start with CUBIC, and only CopyCat switches to BBR. The proposer is at the leader, 100 ms from its nearest follower.",
-		},
-		{
-			name: "wan-loss", partOf: "wan-tcp", cases: wanLoss(), seconds: 30, warmup: 60,
-			about: "Steady writes over links that lose packets, with BBR available. The proposer is at the leader, 100 ms from its nearest follower. A window holds only a few losses, so the p99 varies.",
-		},
-		{
 			name: "groups", seconds: 30, warmup: 3,
 			about: "Many busy structures on three nodes in one process, with one outstanding change each. etcd has one Raft group, and a range of keys for each structure. The window holds several garbage collections.",
 			cases: append([]preset{thousandGroups()}, manyGroups(etcdUnwatched)...),
+		},
+		{
+			name: "rate", seconds: 6, warmup: 2,
+			about: "A fixed rate, spread evenly over the structures, on three nodes in one process. Latency counts from when a change was due.",
+			cases: []preset{{
+				name: "1000 structures, 10000 operations a second", flags: outstanding(16384, "-rate", "10000", "-structures", "1000"),
+				kind: report.KindRate, entrants: []entrant{ours, etcdUnwatched}, structures: 1000,
+			}},
+		},
+		{
+			name: "sparse", cases: []preset{sparseWrites(etcdUnwatched)}, seconds: 3, warmup: 4,
+			about: "Many structures, each written every three seconds, on three nodes in one process. CPU time includes what the nodes use when idle.",
 		},
 		{
 			name: "memory", seconds: 2, warmup: 0.5, dir: "/dev/shm",
